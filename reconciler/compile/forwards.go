@@ -30,7 +30,7 @@ func (b *builder) forwardGroups(otherChains map[object.Chain]int) ([]*reconciler
 			Kind: services.ExternalIP, Family: family, Address: forward.At.Addr(), Protocol: forward.Protocol, Port: forward.At.Port(),
 			Endpoints: []services.Endpoint{{Target: forward.Device, Weight: 1}}, Restricted: true,
 		}
-		for _, p := range b.forwardSources[f.Port] {
+		for _, p := range schema.Outermost(b.forwardSources[f.Port]) {
 			if schema.FamilyOf(p.Addr()) == family {
 				f.Sources = append(f.Sources, p)
 			}

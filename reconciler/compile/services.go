@@ -20,6 +20,7 @@ type compiledService struct {
 	group     *reconciler.Group
 	slots     Slots
 	chains    []object.Chain // that its frontends use
+	sources   []object.Chain // that check its source ranges; they are in group
 	hashed    hashedEndpoints
 	affinity  []affinityPort // one for each port and family, with session affinity
 	// beforeGossip says that the endpoints of peers may be missing, although the kernel has them.
@@ -203,9 +204,9 @@ func (c *compiledService) addFrontend(f services.Frontend, before Slots) {
 	all := c.assignSlots(key, f, f.Endpoints, before)
 	checksClient := f.ExternalLocal || f.Restricted
 	masquerade := object.ChainMasqueradeAll
-	restricted, external := object.ChainRestricted, object.ChainExternal
+	external := object.ChainExternal
 	if f.Kind == services.NodePort {
-		restricted, external = object.ChainNodePortRestricted, object.ChainNodePortExternal
+		external = object.ChainNodePortExternal
 	}
 	switch {
 	case !checksClient || len(f.Endpoints) == 0:
@@ -216,7 +217,7 @@ func (c *compiledService) addFrontend(f services.Frontend, before Slots) {
 		element(entry, all)
 		checksClient = false
 	case f.Restricted:
-		element(object.SetSpecialServices, restricted)
+		element(object.SetSpecialServices, c.sourcesChain(f).Name())
 	default:
 		element(object.SetSpecialServices, external)
 	}
@@ -227,12 +228,8 @@ func (c *compiledService) addFrontend(f services.Frontend, before Slots) {
 		element(object.SetOutsideServices, c.assignSlots(local, f, f.Local, before))
 		masquerade = object.ChainMasqueradeInside
 	}
-	if checksClient && f.Restricted {
-		for _, p := range f.Sources {
-			e := base
-			e.Set, e.Prefix = object.SetSourceRanges, p
-			c.add(e)
-		}
+	if f.Restricted {
+		c.addSourceRanges(f)
 	}
 	if f.Kind != services.ClusterIP {
 		element(object.SetMasqueradeServices, masquerade)
@@ -253,6 +250,31 @@ func (c *compiledService) addFrontend(f services.Frontend, before Slots) {
 	// These elements exist even without endpoints, so that their counters are not reset.
 	element(object.SetTraffic, "")
 	element(object.SetConnections, "")
+}
+
+// sourcesChain returns the chain that checks the clients of a restricted frontend.
+func (c *compiledService) sourcesChain(f services.Frontend) object.Chain {
+	chain := object.SourcesChain(f.Family, c.group.Name)
+	chain.NodePort = f.Kind == services.NodePort
+	return chain
+}
+
+// addSourceRanges adds the chains and ranges of a restricted frontend, unless another frontend has added them.
+// They exist even without endpoints, so that a long list is not loaded again whenever a pod returns.
+func (c *compiledService) addSourceRanges(f services.Frontend) {
+	for _, chain := range []object.Chain{object.SourcesChain(f.Family, c.group.Name), c.sourcesChain(f)} {
+		if slices.Contains(c.sources, chain) {
+			continue
+		}
+		c.sources = append(c.sources, chain)
+		c.group.Objects = append(c.group.Objects, chain)
+
+		if set := chain.SourcesSet(); !chain.NodePort {
+			for _, p := range f.Sources {
+				c.add(object.Element{Family: f.Family, Set: set, Prefix: p})
+			}
+		}
+	}
 }
 
 // addEndpoints adds the slots of a frontend. With session affinity, a slot refers to the stick

@@ -64,7 +64,10 @@ func parseGolden(t *testing.T, text string) reconciler.State {
 			g.Objects = append(g.Objects, c)
 		case words[0] == "element":
 			f := familyNamed(words[1])
-			l := ruleset.Layouts(f)[object.SetName(words[3])]
+			l, ok := ruleset.ChainLayout(f, object.SetName(words[3]))
+			if !ok {
+				l = ruleset.Layouts(f)[object.SetName(words[3])]
+			}
 			e := object.Element{Family: f, Set: l.Name}
 			_, rest, _ := strings.Cut(line, "{ ")
 			key, value, _ := strings.Cut(strings.TrimSuffix(strings.TrimSpace(rest), " }"), " : ")

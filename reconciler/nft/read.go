@@ -60,6 +60,8 @@ type reader struct {
 	// repaired in place.
 	wanted  map[object.Chain]bool
 	content tableContent
+	// layouts are the sets of the skeleton, and of the chains that the table has.
+	layouts []ruleset.Layout
 }
 
 // reportDamage records damage to the table. Only the first is kept.
@@ -132,6 +134,12 @@ func (r *reader) readSkeleton(ownHandle uint64) error {
 		r.content.damage = "" // this skeleton does not apply to other versions
 		return nil
 	}
+
+	r.layouts = ruleset.AllLayouts(r.family)
+	for _, c := range r.content.chains {
+		r.layouts = append(r.layouts, ruleset.ChainLayouts(c)...)
+	}
+
 	if err := r.readRules(rules); err != nil {
 		return err
 	}
@@ -164,10 +172,14 @@ func (r *reader) readTable() error {
 	return nil
 }
 
-// readSets checks that the sets are those of the skeleton.
+// readSets checks that the sets are those of the skeleton and of the chains.
 func (r *reader) readSets() error {
 	seen := map[object.SetName]bool{}
-	known := ruleset.Layouts(r.family)
+	known := map[object.SetName]ruleset.Layout{}
+	for _, l := range r.layouts {
+		known[l.Name] = l
+	}
+
 	for m, err := range r.dump(unix.NFT_MSG_GETSET, stringAttribute(unix.NFTA_SET_TABLE, object.TableName)) {
 		if err != nil {
 			return fmt.Errorf("sets of table %s %s: %w", r.family.NFT(), object.TableName, err)
@@ -183,7 +195,7 @@ func (r *reader) readSets() error {
 			r.reportDamage("set %s is of another type", l.Name)
 		}
 	}
-	for _, l := range ruleset.AllLayouts(r.family) {
+	for _, l := range r.layouts {
 		if !seen[l.Name] {
 			r.reportDamage("set %s is missing", l.Name)
 		}
@@ -239,7 +251,7 @@ func isSet(m []byte, l ruleset.Layout, f schema.Family) bool {
 
 // readAllElements reads the elements of an undamaged table.
 func (r *reader) readAllElements() error {
-	for _, l := range ruleset.AllLayouts(r.family) {
+	for _, l := range r.layouts {
 		if r.content.version != object.SkeletonVersion || r.content.damage != "" {
 			return nil
 		}

@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/reconciler"
@@ -121,11 +122,11 @@ func (x *transaction) addTables(plan reconciler.Plan) {
 // adds to the same set, except those that it deletes. The kernel rejects ranges
 // that overlap. There are some if the engine withholds their deletion.
 func overlappedRanges(plan reconciler.Plan, seen reconciler.State) []object.Element {
-	var added []object.Element
+	added := map[tableSet][]netip.Prefix{}
 	deleted := map[object.Element]bool{}
 	for _, op := range plan {
 		if e, ok := op.After.(object.Element); ok && ruleset.IsRange(e) {
-			added = append(added, e)
+			added[tableSetOf(e)] = append(added[tableSetOf(e)], e.Prefix)
 		}
 		if e, ok := op.Before.(object.Element); ok && ruleset.IsRange(e) {
 			deleted[e] = true
@@ -134,16 +135,24 @@ func overlappedRanges(plan reconciler.Plan, seen reconciler.State) []object.Elem
 	if len(added) == 0 {
 		return nil
 	}
+
+	for _, list := range added {
+		slices.SortFunc(list, netip.Prefix.Compare)
+	}
+
 	var out []object.Element
 	for _, o := range seen.Objects() {
-		e, ok := o.(object.Element)
-		if ok && ruleset.IsRange(e) && !deleted[e] && slices.ContainsFunc(added, func(a object.Element) bool {
-			return a.Set == e.Set && a.Prefix.Overlaps(e.Prefix)
-		}) {
+		if e, ok := o.(object.Element); ok && ruleset.IsRange(e) && !deleted[e] && overlapsSorted(added[tableSetOf(e)], e.Prefix) {
 			out = append(out, e)
 		}
 	}
 	return out
+}
+
+// overlapsSorted reports whether p overlaps a prefix of a sorted list, whose prefixes do not overlap each other.
+func overlapsSorted(list []netip.Prefix, p netip.Prefix) bool {
+	i, _ := slices.BinarySearchFunc(list, p, netip.Prefix.Compare)
+	return slices.ContainsFunc(list[max(i-1, 0):min(i+1, len(list))], p.Overlaps)
 }
 
 // tableSet identifies a set by family and name.

@@ -76,10 +76,12 @@ func (x *transaction) send(c *nftables.Conn) error {
 	slices.SortStableFunc(x.chains, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(a), ruleset.Jumps(b)) })
 	slices.SortStableFunc(x.remove, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(b), ruleset.Jumps(a)) })
 	for _, chain := range x.chains {
-		sendChain(c, chain)
+		if err := sendChain(c, chain); err != nil {
+			return err
+		}
 	}
 	for _, f := range ruleset.Families() {
-		for _, l := range ruleset.AllLayouts(f) {
+		for _, l := range x.layouts(f) {
 			if s := x.sets[tableSet{f, l.Name}]; s != nil {
 				if err := s.send(c, f, l); err != nil {
 					return fmt.Errorf("set %s: %w", l.Name, err)
@@ -89,6 +91,34 @@ func (x *transaction) send(c *nftables.Conn) error {
 	}
 	for _, chain := range x.remove {
 		c.DelChain(&nftables.Chain{Table: ruleset.KernelTable(chain.Family), Name: chain.Name()})
+		for _, l := range ruleset.ChainLayouts(chain) {
+			c.DelSet(&nftables.Set{Table: ruleset.KernelTable(chain.Family), Name: string(l.Name)})
+		}
+	}
+	return nil
+}
+
+// layouts returns the sets of a family that the transaction may change.
+func (x *transaction) layouts(f schema.Family) []ruleset.Layout {
+	out := ruleset.AllLayouts(f)
+	for s := range x.sets {
+		if l, ok := ruleset.ChainLayout(f, s.set); ok && s.family == f {
+			out = append(out, l)
+		}
+	}
+	return out
+}
+
+// sendSets creates the sets that a family's table lacks.
+func sendSets(c *nftables.Conn, f schema.Family, layouts []ruleset.Layout) error {
+	for _, l := range layouts {
+		s, err := l.Set(ruleset.KernelTable(f), f)
+		if err == nil {
+			err = c.AddSet(s, nil)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -96,14 +126,8 @@ func (x *transaction) send(c *nftables.Conn) error {
 // sendSkeleton creates a table. It fails if the table exists.
 func sendSkeleton(c *nftables.Conn, f schema.Family) error {
 	t := c.CreateTable(ruleset.KernelTable(f))
-	for _, l := range ruleset.AllLayouts(f) {
-		s, err := l.Set(t, f)
-		if err == nil {
-			err = c.AddSet(s, nil)
-		}
-		if err != nil {
-			return err
-		}
+	if err := sendSets(c, f, ruleset.AllLayouts(f)); err != nil {
+		return err
 	}
 	for _, chain := range ruleset.Skeleton(f) {
 		k := c.AddChain(kernelChain(t, chain.Name, chain.Hook))
@@ -123,14 +147,19 @@ func kernelChain(t *nftables.Table, name string, hook *ruleset.Hook) *nftables.C
 	return k
 }
 
-// sendChain creates a chain or replaces the rules of an existing one.
-func sendChain(c *nftables.Conn, chain object.Chain) {
+// sendChain creates a chain with its sets, or replaces the rules of an existing one.
+func sendChain(c *nftables.Conn, chain object.Chain) error {
+	if err := sendSets(c, chain.Family, ruleset.ChainLayouts(chain)); err != nil {
+		return err
+	}
+
 	t := ruleset.KernelTable(chain.Family)
 	k := c.AddChain(kernelChain(t, chain.Name(), ruleset.ChainHook(chain)))
 	c.FlushChain(k)
 	for _, r := range ruleset.ChainRules(chain) {
 		c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})
 	}
+	return nil
 }
 
 func (s *elements) send(c *nftables.Conn, f schema.Family, l ruleset.Layout) error {

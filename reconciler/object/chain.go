@@ -1,6 +1,8 @@
 package object
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"net/netip"
 	"strconv"
@@ -29,6 +31,8 @@ const (
 	// MethodStick records the client's affinity to the endpoint ID, and selects
 	// that endpoint.
 	MethodStick Method = "stick"
+	// MethodSources sends the clients in the source ranges of Service to ChainExternal, and drops all others.
+	MethodSources Method = "sources"
 )
 
 // The methods of chains that do not select endpoints. These are base chains that only
@@ -84,6 +88,8 @@ type Chain struct {
 	// recall, sticky and stick chains.
 	Timeout int
 	ID      int // of recall, sticky and stick chains; see the methods
+	// Service is the digest of a service's name; of sources chains.
+	Service string `json:",omitzero"`
 
 	// Link, MAC and Address are for the chains of links; see the methods.
 	Link    string     `json:",omitzero"`
@@ -109,6 +115,8 @@ func (c Chain) Name() string {
 
 	name := fmt.Sprintf("pick-%d", c.Slots)
 	switch c.Method {
+	case MethodSources:
+		name = sourcesPrefix + c.Service
 	case MethodHash:
 		name = fmt.Sprintf("hash-%d", c.Slots)
 	case MethodRecall, MethodStick:
@@ -147,13 +155,42 @@ func (c Chain) Recall() Chain {
 	return c
 }
 
+// sourcesPrefix starts the names of the chain and of the set for the source ranges of a service.
+const sourcesPrefix = string(MethodSources) + "-"
+
+// SourcesChain returns the chain that checks the clients of a service or forward, except at its node ports.
+func SourcesChain(f schema.Family, name string) Chain {
+	digest := sha256.Sum256([]byte(name))
+	return Chain{Family: f, Method: MethodSources, Service: hex.EncodeToString(digest[:8])}
+}
+
+// SourcesSet returns the set (intervals) with the source ranges that a sources chain admits.
+func (c Chain) SourcesSet() SetName { return SetName(sourcesPrefix + c.Service) }
+
+// Chain returns the chain with which a set is created and deleted. ok is false for the sets of the skeleton.
+func (s SetName) Chain(f schema.Family) (_ Chain, ok bool) {
+	service, ok := strings.CutPrefix(string(s), sourcesPrefix)
+	return Chain{Family: f, Method: MethodSources, Service: service}, ok
+}
+
+// Required returns the chain that c jumps to, or whose sets it uses. ok is false if c needs only the skeleton.
+func (c Chain) Required() (_ Chain, ok bool) {
+	switch {
+	case c.Method == MethodSticky:
+		return c.Recall(), true
+	case c.Method == MethodSources && c.NodePort:
+		return c.SourcesSet().Chain(c.Family)
+	}
+	return Chain{}, false
+}
+
 func (c Chain) Kind() reconciler.Kind { return reconciler.KindChain }
 func (c Chain) Key() reconciler.Key   { return c }
 
 func (c Chain) Needs() []reconciler.Key {
 	needs := []reconciler.Key{Table{Family: c.Family}}
-	if c.Method == MethodSticky {
-		needs = append(needs, c.Recall().Key())
+	if required, ok := c.Required(); ok {
+		needs = append(needs, required.Key())
 	}
 	return needs
 }
@@ -177,7 +214,7 @@ const (
 	// ChainNodePortExternal is the same for node ports.
 	ChainNodePortExternal = "node-port-external"
 	// ChainRestricted sends clients in source-ranges to ChainExternal, and drops
-	// packets of others.
+	// packets of others. Only the elements of release 0.5.0 refer to it.
 	ChainRestricted = "restricted"
 	// ChainNodePortRestricted is the same for node ports.
 	ChainNodePortRestricted = "node-port-restricted"

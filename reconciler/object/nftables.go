@@ -57,7 +57,7 @@ func (t Table) String() string {
 	return text
 }
 
-// SetName names a set or map of the skeleton.
+// SetName names a set or map of the skeleton, or a set of a chain.
 type SetName string
 
 // The sets and maps, with their keys and values. Node ports are frontends on the
@@ -84,7 +84,8 @@ const (
 	// SetInsideServices: the same key → verdict for pods and this host.
 	SetInsideServices SetName = "inside-services"
 	// SetSourceRanges (intervals): daddr . l4proto . dport . saddr of the clients
-	// that may use a restricted frontend (loadBalancerSourceRanges).
+	// that may use a restricted frontend. Only release 0.5.0 fills it, and its elements must
+	// work until they are replaced. Now each service has a set; see Chain.SourcesSet.
 	SetSourceRanges SetName = "source-ranges"
 	// SetSticky: daddr . l4proto . dport . slot → verdict, the stick chain of the
 	// slot's endpoint.
@@ -194,7 +195,7 @@ const (
 	SetSpoofed SetName = "spoofed"
 )
 
-// Element is one element of a set or map of the skeleton. The set determines which
+// Element is one element of a set or map. The set determines which
 // fields are used; the others are zero.
 type Element struct {
 	Family schema.Family
@@ -222,9 +223,14 @@ func (e Element) Key() reconciler.Key {
 	return e
 }
 
-// Needs returns the key of the table only. The nftables target adds the chain that
-// an element refers to before the element; see reconciler/nft.
-func (e Element) Needs() []reconciler.Key { return []reconciler.Key{Table{Family: e.Family}} }
+// Needs returns the key of the table, or of the chain that brings the set. The nftables target adds
+// the chain that an element refers to before the element; see reconciler/nft.
+func (e Element) Needs() []reconciler.Key {
+	if c, ok := e.Set.Chain(e.Family); ok {
+		return []reconciler.Key{Table{Family: e.Family}, c}
+	}
+	return []reconciler.Key{Table{Family: e.Family}}
+}
 
 // RefersTo reports whether key is that of the chain to which the element sends packets, or of
 // the element of picks on the way there.
@@ -238,10 +244,13 @@ func (e Element) RefersTo(key reconciler.Key) bool {
 	return false
 }
 
-// Unit returns a key that is the same for all elements of a frontend, or of policies, and else the element's own.
+// Unit returns a key that is the same for all elements of a frontend, of a chain's set or of policies, and else the element's own.
 func (e Element) Unit() reconciler.Key {
 	if e.Set.IsPolicy() {
 		return Element{Set: SetIdentities}
+	}
+	if _, ok := e.Set.Chain(e.Family); ok {
+		return Element{Family: e.Family, Set: e.Set}
 	}
 	if !e.Address.IsValid() || e.Port == 0 {
 		return e.Key()

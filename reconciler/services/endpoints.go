@@ -143,15 +143,20 @@ func (b backends) fillFrontend(s *schema.Service, f Frontend) Frontend {
 		f.Paused = endpointsOf(lists.Filter(b.paused, isUnused))
 	}
 
-	if len(s.SourceRanges) > 0 && (f.Kind == NodePort || f.Kind == LoadBalancer) {
+	if len(s.SourceRanges) > 0 && f.Kind != ClusterIP {
 		f.Restricted = true
-		for _, p := range s.SourceRanges {
-			if schema.FamilyOf(p.Addr()) == f.Family {
-				f.Sources = append(f.Sources, p)
-			}
-		}
+		f.Sources = rangesOf(s.SourceRanges, f.Family)
 	}
 	return f
+}
+
+// rangesOf returns the ranges of one family. The frontends of a service share the list if it has no others.
+func rangesOf(list []netip.Prefix, f schema.Family) []netip.Prefix {
+	isOther := func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) != f }
+	if !slices.ContainsFunc(list, isOther) {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), isOther)
 }
 
 // hasTarget reports whether a sorted list has an endpoint.

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // reason returns why a packet is not delivered, or may not be. It is "" if no
@@ -105,10 +106,11 @@ func (p PacketExplainer) dropReason(w ruleset.Path) string {
 	if strings.HasPrefix(last.Chain, string(object.MethodGuardMesh)) {
 		return "the addresses of the mesh are only for nodes, inside their tunnels"
 	}
-	switch last.Chain {
-	case object.ChainRestricted, object.ChainNodePortRestricted:
+	if c, _ := ruleset.ParseChain(schema.FamilyOf(w.Source), last.Chain); c.Method == object.MethodSources {
 		f, _ := lastElementTo(w, last.Chain)
 		return fmt.Sprintf("source %s is not in loadBalancerSourceRanges of %s", w.Source, f.Group.Name)
+	}
+	switch last.Chain {
 	case object.ChainGuardPort:
 		return fmt.Sprintf("port %d is for the overlay, and no peer has the address %s", p.Query.To.Address.Port(), w.Source)
 	case object.ChainOutside, object.ChainRouted:

@@ -53,6 +53,8 @@ func ChainRules(c object.Chain) []Rule {
 		return stickyRules(c)
 	case object.MethodStick:
 		return stickRules(c)
+	case object.MethodSources:
+		return sourcesRules(c)
 	case object.MethodHostSource:
 		return hostSourceRules(c)
 	case object.MethodClientSource:
@@ -85,6 +87,15 @@ func ChainRules(c object.Chain) []Rule {
 		return kind.rules(c)
 	}
 	return pickRules(c)
+}
+
+// sourcesRules let only the clients in the source ranges of a service go on.
+func sourcesRules(c object.Chain) []Rule {
+	next := object.ChainExternal
+	if c.NodePort {
+		next = object.ChainNodePortExternal
+	}
+	return []Rule{Join(in(c.SourcesSet(), Source(c.Family)), goTo(next)), drop()}
 }
 
 // pickRules send a connection to a slot of its frontend: a random one, or the one
@@ -181,7 +192,7 @@ func stickRules(c object.Chain) []Rule {
 
 // Jumps returns 1 for chains that jump to others, and 0 otherwise.
 func Jumps(c object.Chain) int {
-	if c.Method == object.MethodSticky {
+	if _, ok := c.Required(); ok {
 		return 1
 	}
 	return 0
@@ -210,6 +221,11 @@ func ParseChain(f schema.Family, name string) (c object.Chain, ok bool) {
 		c.Local, rest = true, cut
 	}
 	word, rest, _ := strings.Cut(rest, "-")
+	if object.Method(word) == object.MethodSources {
+		c.Method, c.Service = object.MethodSources, rest
+		return c, f != schema.Bridge && !c.Local && rest != ""
+	}
+
 	var n []int
 	for digits := range strings.SplitSeq(rest, "-") {
 		i, err := strconv.ParseUint(digits, 10, 31)

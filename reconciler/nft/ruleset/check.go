@@ -41,6 +41,9 @@ func checkObject(known map[object.SetName]Layout, o reconciler.Object, verb reco
 		}
 	case object.Element:
 		l, ok := known[o.Set]
+		if !ok {
+			l, ok = ChainLayout(o.Family, o.Set)
+		}
 		if !ok || l.Dynamic {
 			return fmt.Errorf("set %q is not known", o.Set)
 		}

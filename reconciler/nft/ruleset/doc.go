@@ -30,9 +30,13 @@
 // Frontends with externalTrafficPolicy Local go to the chain external first. It
 // separates external clients from pods and this host, and has a map for each.
 // The slots of this node's endpoints are numbered from 65536. Other frontends
-// skip this chain. Frontends with source ranges pass the chain restricted before
-// it. If a policy leaves no endpoint, the packet is dropped instead of rejected,
-// because other nodes have endpoints.
+// skip this chain. If a policy leaves no endpoint, the packet is dropped instead of
+// rejected, because other nodes have endpoints.
+//
+// Frontends with source ranges pass a sources chain before the chain external. Each such
+// service has its own chains and its own set of ranges, which the kernel keeps in a tree.
+// A shared set would need a key of several parts. The kernel then takes quadratic time to
+// load the ranges, and linear time to look a client up (nft_set_pipapo).
 //
 // An endpoint with a higher weight has more slots. If the client's address
 // selects the endpoint, the chain uses its hash instead of a random slot.

@@ -60,7 +60,7 @@ const AffinitySize = 1 << 18
 // Families returns the families of all tables.
 func Families() []schema.Family { return append(schema.Families(), schema.Bridge) }
 
-// AllLayouts returns the layouts of all sets of a family, in creation order.
+// AllLayouts returns the layouts of all sets of a family's skeleton, in creation order.
 func AllLayouts(f schema.Family) []Layout {
 	if f == schema.Bridge {
 		return bridgeLayouts()
@@ -123,6 +123,25 @@ func Layouts(f schema.Family) map[object.SetName]Layout {
 		m[l.Name] = l
 	}
 	return m
+}
+
+// ChainLayouts returns the layouts of the sets that are created and deleted with a chain.
+func ChainLayouts(c object.Chain) []Layout {
+	if c.Method == object.MethodSources && !c.NodePort {
+		return []Layout{{Name: c.SourcesSet(), Key: []Field{FieldPrefix}}}
+	}
+	return nil
+}
+
+// ChainLayout returns the layout of a set that belongs to a chain.
+func ChainLayout(f schema.Family, set object.SetName) (_ Layout, ok bool) {
+	c, _ := set.Chain(f)
+	for _, l := range ChainLayouts(c) {
+		if l.Name == set {
+			return l, true
+		}
+	}
+	return Layout{}, false
 }
 
 // Interval reports whether the set's key is a single range.

@@ -32,9 +32,7 @@ type Table struct {
 func New(s reconciler.State, f schema.Family) *Table {
 	r := &Table{family: f, chains: map[string][]Rule{}, sets: map[object.SetName]*setIndex{},
 		Missing: fmt.Sprintf("there is no table %s %s", f.NFT(), object.TableName)}
-	for _, l := range AllLayouts(f) {
-		r.sets[l.Name] = &setIndex{layout: l, exact: map[string]Found{}}
-	}
+	r.addSets(AllLayouts(f)...)
 	for g, o := range s.Objects() {
 		if object.TableFamily(o) != f {
 			continue
@@ -44,6 +42,7 @@ func New(s reconciler.State, f schema.Family) *Table {
 			r.addTable(o)
 		case object.Chain:
 			r.chains[o.Name()] = ChainRules(o)
+			r.addSets(ChainLayouts(o)...)
 			// The other chains cancel each other out, or ignore the first packet of a connection.
 			switch o.Method {
 			case object.MethodHostSource, object.MethodClientSource, object.MethodSameBridge, object.MethodPolicyForward, object.MethodPolicyInput,
@@ -51,6 +50,9 @@ func New(s reconciler.State, f schema.Family) *Table {
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:
+			if l, ok := ChainLayout(f, o.Set); ok { // its chain may come later
+				r.addSets(l)
+			}
 			if set, ok := r.sets[o.Set]; ok {
 				set.add(Found{o, g})
 			}
@@ -58,6 +60,15 @@ func New(s reconciler.State, f schema.Family) *Table {
 	}
 	slices.SortStableFunc(r.hooks, func(a, b Chain) int { return cmp.Compare(*a.Hook.Priority, *b.Hook.Priority) })
 	return r
+}
+
+// addSets adds empty sets, unless they exist.
+func (r *Table) addSets(layouts ...Layout) {
+	for _, l := range layouts {
+		if r.sets[l.Name] == nil {
+			r.sets[l.Name] = &setIndex{layout: l, exact: map[string]Found{}}
+		}
+	}
 }
 
 func (r *Table) addTable(t object.Table) {
