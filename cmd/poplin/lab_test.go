@@ -65,12 +65,22 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
 // POPLIN_TEST_NFT has the path of an nft other than the system's.
 // [kernel-wireguard] and [kernel-vrf] are true once the kernel has loaded that module.
+// [owned-tables] is true from Linux 6.9, where a flush skips the tables of a daemon.
 //
 // In code and eventually, lab is poplin lab too. TestLab/NAME runs one script.
 func TestLab(t *testing.T) {
 	t.Parallel()
 	needNamespaces(t)
 	testscript.Run(t, labParams("testdata/lab"))
+}
+
+// hasOwnedTables goes by the kernel's version, because an ordinary user cannot ask nftables.
+func hasOwnedTables() bool {
+	release, _ := os.ReadFile("/proc/sys/kernel/osrelease")
+
+	var major, minor int
+	_, _ = fmt.Sscanf(string(release), "%d.%d", &major, &minor) // an unknown kernel counts as old
+	return major > 6 || major == 6 && minor >= 9
 }
 
 // labParams returns the settings for the scripts in a directory.
@@ -85,6 +95,8 @@ func labParams(dir string) testscript.Params {
 			case "kernel-wireguard", "kernel-vrf":
 				_, err := os.Stat("/sys/module/" + strings.TrimPrefix(name, "kernel-"))
 				return err == nil, nil
+			case "owned-tables":
+				return hasOwnedTables(), nil
 			case "newest-nft":
 				return os.Getenv("POPLIN_TEST_NFT") != "", nil
 			}

@@ -36,6 +36,7 @@ func (t *Target) updateSeen(tables map[schema.Family]tableContent) {
 		}
 	}
 	t.seen = regroup(objects, t.desired)
+	t.protection.noteRead(tables, t.seen)
 }
 
 // Adopt makes Observe return the groups of desired, if the tables have exactly their objects.

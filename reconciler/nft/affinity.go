@@ -135,7 +135,7 @@ func (t *Target) deleteFreedAffinity() error {
 			return err
 		}
 		if err := t.deleteAffinity(f, t.obsoleteEntries(f, entries)); err != nil {
-			return fmt.Errorf("set %s of table %s %s: %w", object.SetAffinity, f.NFT(), object.TableName, errors.Join(err, t.disconnect()))
+			return fmt.Errorf("set %s of table %s %s: %w", object.SetAffinity, f.NFT(), object.TableName, errors.Join(err, t.reconnect()))
 		}
 	}
 	clear(t.freedIDs)

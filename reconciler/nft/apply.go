@@ -35,6 +35,9 @@ func (t *Target) Apply(ctx context.Context, plan reconciler.Plan, desired reconc
 		changes = slices.Concat(plan, reconciler.Diff(t.desired, desired))
 	}
 	t.desired = desired
+	t.protection.notePlan(plan, desired)
+	defer t.updateProtection()
+
 	err := t.applyPlan(plan, desired)
 	if isRetryable(err) {
 		t.log.Debug("nftables: trying again", "error", err)
@@ -172,17 +175,31 @@ func (t *Target) recordTables(plan reconciler.Plan) error {
 func (t *Target) commit(plan reconciler.Plan) error {
 	steps := split(plan, t.seen)
 	for i, x := range steps {
-		if err := t.connect(); err != nil {
-			return err
-		}
-		err := x.send(t.conn)
-		if err == nil {
-			err = t.conn.Flush()
-		}
-		if err != nil {
-			return errors.Join(fmt.Errorf("nftables transaction %d of %d: %w", i+1, len(steps), err), t.disconnect())
+		if err := t.send(x); err != nil {
+			return fmt.Errorf("nftables transaction %d of %d: %w", i+1, len(steps), err)
 		}
 	}
+	return nil
+}
+
+// send commits one transaction. After an error it closes the socket, in which answers may be left.
+func (t *Target) send(x *transaction) error {
+	if err := t.connect(); err != nil {
+		return err
+	}
+	if t.protection.isWanted() {
+		x.flags = ProtectedFlags
+	}
+
+	err := x.send(t.conn)
+	if err == nil {
+		err = t.conn.Flush()
+	}
+	if err != nil {
+		return errors.Join(err, t.reconnect())
+	}
+
+	t.protection.noteCommit(x)
 	return nil
 }
 

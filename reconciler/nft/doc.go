@@ -28,6 +28,14 @@
 //
 // Rules decide only on the first packet of a connection. So one that began while a table
 // was missing keeps what it got. RecheckConnections finds those by their timestamps, and
-// traces each through the restored rules. The flags owner and persist would protect a table
-// from nft flush ruleset, but need Linux 6.9, and only one socket could change the table.
+// traces each through the restored rules.
+//
+// # Protection
+//
+// While the tables check policies, they have the flags owner and persist, from Linux 6.9. Then
+// nft flush ruleset skips them, and only the target's socket can change them. They stay when
+// that socket closes, and the next target adopts them when it first observes them.
+//
+// Other hosts keep plain tables, because ownership has a price: the kernel refuses a whole
+// file of nft that names an owned table, as the saved output of nft list ruleset does.
 package nft

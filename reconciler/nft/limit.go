@@ -104,7 +104,7 @@ func (t *Target) addLimited(clients map[netip.Addr]int) error {
 		err = t.conn.Flush()
 	}
 	if err != nil {
-		return fmt.Errorf("set %s: %w", object.SetLimitedClients, errors.Join(err, t.disconnect()))
+		return fmt.Errorf("set %s: %w", object.SetLimitedClients, errors.Join(err, t.reconnect()))
 	}
 	return nil
 }

@@ -2,11 +2,9 @@ package nft
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/mdlayher/netlink"
@@ -29,6 +27,7 @@ const (
 type tableContent struct {
 	exists bool
 	handle uint64 // the kernel never reuses it
+	flags  nftables.TableFlags
 	// version is the marker's version, or 0 without a marker.
 	version  int
 	damage   string // the first difference from the skeleton
@@ -163,7 +162,7 @@ func (r *reader) readTable() error {
 					r.content.handle = r.content.handle<<8 | uint64(b)
 				}
 			case unix.NFTA_TABLE_FLAGS:
-				if a.uint32() != 0 {
+				if r.content.flags = nftables.TableFlags(a.uint32()); r.content.flags&^ProtectedFlags != 0 {
 					r.reportDamage("the table has flags %#x", a.uint32())
 				}
 			}
@@ -338,63 +337,4 @@ func (r *reader) readSet(l ruleset.Layout) ([]rawElement, error) {
 		}
 	}
 	return nil, fmt.Errorf("set %s of table %s %s: the kernel rearranges it faster than it can be read", l.Name, r.family.NFT(), object.TableName)
-}
-
-// rawElement is an element as the kernel returns it.
-type rawElement struct {
-	key, value []byte
-	keyEnd     []byte        // if the key ends with a range
-	chain      string        // if the value is a verdict
-	end        bool          // whether the key is the end of a range
-	count      Count         // in sets with counters
-	expires    time.Duration // in sets with timeouts
-	err        error         // what Poplin's elements never have
-}
-
-// parseElement parses an element. It sets err for anything that Poplin's
-// elements never have: timeouts, counters in sets without them, verdicts other
-// than goto, and flags other than interval end.
-func parseElement(b []byte, counts bool) (e rawElement) {
-	for a := range attributes(b) {
-		switch a.kind {
-		case unix.NFTA_SET_ELEM_KEY:
-			v, _ := find(a.data, unix.NFTA_DATA_VALUE)
-			e.key = v.data
-		case nftables.NFTA_SET_ELEM_KEY_END:
-			v, _ := find(a.data, unix.NFTA_DATA_VALUE)
-			e.keyEnd = v.data
-		case unix.NFTA_SET_ELEM_FLAGS:
-			e.end = a.uint32()&unix.NFT_SET_ELEM_INTERVAL_END != 0
-			if others := a.uint32() &^ unix.NFT_SET_ELEM_INTERVAL_END; others != 0 {
-				e.err = fmt.Errorf("an element has flags %#x", others) // 0x2: catch-all element, without a key
-			}
-		case unix.NFTA_SET_ELEM_DATA:
-			if v, ok := find(a.data, unix.NFTA_DATA_VALUE); ok {
-				e.value = v.data
-				continue
-			}
-			verdict, _ := find(a.data, unix.NFTA_DATA_VERDICT)
-			code, _ := find(verdict.data, unix.NFTA_VERDICT_CODE)
-			chain, _ := find(verdict.data, unix.NFTA_VERDICT_CHAIN)
-			if int32(code.uint32()) != unix.NFT_GOTO {
-				e.err = fmt.Errorf("an element has verdict %d", int32(code.uint32()))
-			}
-			e.chain = chain.text()
-		case unix.NFTA_SET_ELEM_USERDATA, unix.NFTA_SET_ELEM_PAD:
-			// Ignore comments and padding.
-		case unix.NFTA_SET_ELEM_EXPR:
-			if !counts {
-				e.err = errors.New("an element has a counter")
-			}
-			e.count = parseCounter(a.data)
-		case unix.NFTA_SET_ELEM_EXPIRATION:
-			if len(a.data) == 8 {
-				e.expires = time.Duration(binary.BigEndian.Uint64(a.data)) * time.Millisecond
-			}
-			fallthrough
-		default:
-			e.err = fmt.Errorf("an element has an attribute %d", a.kind)
-		}
-	}
-	return e
 }

@@ -54,6 +54,7 @@ type Target struct {
 	freedIDs map[object.Element]bool
 	// resumedIDs contains the ids of endpoints that are no longer paused, in the same form.
 	resumedIDs map[object.Element]bool
+	protection protection
 }
 
 var _ reconciler.Target = (*Target)(nil)
@@ -68,6 +69,10 @@ func New(o Options) (*Target, error) {
 		freedIDs:        map[object.Element]bool{},
 		resumedIDs:      map[object.Element]bool{},
 		supportsBridges: sync.OnceValue(func() bool { return supportsFamily(o.NetNS, nftables.TableFamilyBridge) }),
+		protection: protection{
+			isSupported: sync.OnceValue(func() bool { return SupportsProtection(o.NetNS) }),
+			persistent:  map[schema.Family]bool{}, owned: map[schema.Family]bool{},
+		},
 	}
 	t.log = cmp.Or(t.log, slog.New(slog.DiscardHandler))
 	t.purger = &purger{netns: o.NetNS, log: t.log, wake: make(chan struct{}, 1), pending: newFrontendChanges()}
@@ -120,7 +125,17 @@ func (t *Target) disconnect() error {
 	}
 	conn := t.conn
 	t.conn = nil
+	clear(t.protection.owned)
 	return errors.Join(t.monitor.stopIgnoring(), conn.CloseLasting())
+}
+
+// reconnect replaces the socket after an error. The new one adopts the tables at once.
+func (t *Target) reconnect() error {
+	wasOwner := len(t.protection.owned) > 0
+	if err := t.disconnect(); err != nil || !wasOwner {
+		return err
+	}
+	return t.adoptTables()
 }
 
 // Kinds implements reconciler.Observer.
@@ -160,13 +175,17 @@ func (t *Target) Run(ctx context.Context) error {
 }
 
 // Observe implements reconciler.Observer. It reads only tables that another
-// program changed since the last call.
+// program changed since the last call. It also takes over those that need protection.
 func (t *Target) Observe(ctx context.Context) (reconciler.Observation, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := t.observe(ctx); err != nil {
 		return reconciler.Observation{}, err
 	}
+	if t.protection.isStale {
+		t.updateProtection()
+	}
+
 	var conflicts []reconciler.Conflict
 	for _, f := range ruleset.Families() {
 		if t.foreign[f] {

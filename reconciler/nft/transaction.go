@@ -24,6 +24,9 @@ type transaction struct {
 	chains []object.Chain  // chains to create, or to rewrite in place
 	remove []object.Chain  // chains to delete
 	sets   map[tableSet]*elements
+
+	flags    nftables.TableFlags   // of the tables to create
+	affinity []nftables.SetElement // entries that those tables start with
 }
 
 // elements are the changes to one set.
@@ -68,7 +71,7 @@ func (x *transaction) send(c *nftables.Conn) error {
 		c.DelTable(ruleset.KernelTable(f))
 	}
 	for _, f := range x.create {
-		if err := sendSkeleton(c, f); err != nil {
+		if err := x.sendSkeleton(c, f); err != nil {
 			return err
 		}
 	}
@@ -124,8 +127,11 @@ func sendSets(c *nftables.Conn, f schema.Family, layouts []ruleset.Layout) error
 }
 
 // sendSkeleton creates a table. It fails if the table exists.
-func sendSkeleton(c *nftables.Conn, f schema.Family) error {
-	t := c.CreateTable(ruleset.KernelTable(f))
+func (x *transaction) sendSkeleton(c *nftables.Conn, f schema.Family) error {
+	t := ruleset.KernelTable(f)
+	t.Flags = x.flags
+	c.CreateTable(t)
+
 	if err := sendSets(c, f, ruleset.AllLayouts(f)); err != nil {
 		return err
 	}
@@ -135,7 +141,7 @@ func sendSkeleton(c *nftables.Conn, f schema.Family) error {
 			c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})
 		}
 	}
-	return nil
+	return c.SetAddElements(&nftables.Set{Table: t, Name: string(object.SetAffinity), HasTimeout: true}, x.affinity)
 }
 
 // kernelChain returns the definition of a chain. hook is nil unless it is a base chain.

@@ -147,6 +147,7 @@ func (n *node) newComponents() []rounds.Component {
 	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
 	twins := &mesh.Twins{Solicit: hostfacts.SolicitNeighbour, LastRound: n.status.snapshot}
+	savedTables := monitor.NewSavedTables(t.nft, monitor.NFTablesFiles(), o.Log)
 	forged := &monitor.ForgedPackets{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 
 	absences := &containers.Absences{Node: o.Node, Docker: n.docker}
@@ -177,6 +178,7 @@ func (n *node) newComponents() []rounds.Component {
 		{Run: tables.Run, Problems: tables.Problems, Costly: true},
 		{Run: owners.Run, Finish: owners.Finish, Problems: owners.Problems},
 		{Run: n.gaps.Run, Finish: n.gaps.Finish, Problems: n.gaps.Problems},
+		{Run: savedTables.Run, Problems: savedTables.Problems},
 		{Run: forged.Run, Describe: forged.Describe},
 	}
 	services := []rounds.Component{

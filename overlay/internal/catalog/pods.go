@@ -44,6 +44,12 @@ var podProblems = []Problem{
 		Remedy: "Check that the kernel has the module `nf_conntrack_netlink`. The daemon keeps trying.",
 	},
 	{
+		Code: "tables-saved", Level: Warning,
+		Meaning: "The configuration of nftables has a copy of Poplin's tables. So that it still loads, the daemon does not " +
+			"[protect the policies](reference/policies.md#reloads-of-nftables) from a flush.",
+		Remedy: "Remove the tables named `poplin` from the file.",
+	},
+	{
 		Code: "pod-unreadable", Level: Warning,
 		Meaning: "A pod changes its network all the time.",
 		Remedy:  "Stop the process in the pod that changes its network, and run `ip -n NAMESPACE address flush dev eth0`.",
