@@ -58,6 +58,8 @@ const (
 	Firewall Name = "firewall.json"
 	// ProjectData says which other hosts have data of which projects.
 	ProjectData Name = "project-data.json"
+	// Guard has the rules of the guarded links, for the next boot.
+	Guard Name = "guard.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -66,7 +68,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served, NodeNames, Firewall, ProjectData,
+		Served, NodeNames, Firewall, ProjectData, Guard,
 	}
 }
 
@@ -75,14 +77,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 9
+const version = 10
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case ProjectData:
+	case Guard:
 		return version
+	case ProjectData:
+		return 9
 	case Firewall:
 		return 8
 	case NodeNames:

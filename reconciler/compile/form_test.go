@@ -18,7 +18,7 @@ import (
 //
 //	node node-1
 //	underlay eth0 mtu 1500 address 192.0.2.1 on-link 192.0.2.0/24
-//	uplink eth1 198.51.100.0/24                  # or uplink-bridge, or link
+//	uplink eth1 198.51.100.0/24                  # or uplink-bridge, engine-bridge, or link
 //	forwards-ipv4                                # without Poplin
 //	neighbour-tables                             # their limits can be changed
 //	conntrack 8                                  # its settings can be changed; with a number of CPUs, also its size
@@ -52,10 +52,10 @@ func parseHost(t testing.TB, text string) Host {
 					h.Underlay.OnLink = append(h.Underlay.OnLink, netip.MustParsePrefix(value))
 				}
 			}
-		case "uplink", "uplink-bridge", "link":
+		case "uplink", "uplink-bridge", "engine-bridge", "link":
 			h.HostLinks = append(h.HostLinks, object.HostLink{
 				Name: words[1], Networks: []netip.Prefix{netip.MustParsePrefix(words[2])},
-				Uplink: words[0] != "link", IsBridge: words[0] == "uplink-bridge",
+				Uplink: strings.HasPrefix(words[0], "uplink"), IsBridge: strings.HasSuffix(words[0], "bridge"), OfEngine: words[0] == "engine-bridge",
 			})
 		case "forwards-ipv4":
 			h.ForwardsIPv4 = true

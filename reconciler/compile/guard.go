@@ -11,7 +11,11 @@ import (
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
+
+// GuardGroup is the name of the group that guards links and ports.
+const GuardGroup = "nftables guard"
 
 // guard returns the elements that detect forged packets: the ports that accept packets from
 // peers only, and the source addresses that are valid on each link. Packets from tunnels of
@@ -24,7 +28,7 @@ func (b *builder) guard() *reconciler.Group {
 	if len(b.subnets) == 0 || !b.canTunnel() {
 		return nil
 	}
-	g := &reconciler.Group{Name: "nftables guard", Origin: b.origin(b.cluster.Place)}
+	g := &reconciler.Group{Name: GuardGroup, Origin: b.origin(b.cluster.Place)}
 	b.guardPorts(g)
 	b.answerProbes(g)
 
@@ -66,15 +70,17 @@ func (b *builder) leadsToPeers(l object.HostLink) bool {
 		slices.ContainsFunc(b.Host.Underlay.Addresses, func(a netip.Addr) bool { return view.Owns(l.Networks, a) })
 }
 
-// tableFamilies returns the families that need a table: those of the cluster's ranges, and
-// those of the underlay and of a mesh, whose ports must be guarded.
+// forwardedFamilies returns the families that the host forwards for Poplin. The package enables IPv4 for every cluster.
+func (b *builder) forwardedFamilies() []schema.Family {
+	return lists.AppendNew(slices.Clone(b.families), schema.IPv4)
+}
+
+// tableFamilies returns the families that need a table: the forwarded ones, and that of
+// the underlay, whose ports must be guarded.
 func (b *builder) tableFamilies() []schema.Family {
-	out := slices.Clone(b.families)
-	if outer := schema.FamilyOf(b.tunnelEndpoint()); !b.hasFamily(outer) && b.tunnelEndpoint().IsValid() {
-		out = append(out, outer)
-	}
-	if b.cluster.Overlay.Mesh && !slices.Contains(out, schema.IPv4) {
-		out = append(out, schema.IPv4)
+	out := b.forwardedFamilies()
+	if outer := schema.FamilyOf(b.tunnelEndpoint()); b.tunnelEndpoint().IsValid() {
+		out = lists.AppendNew(out, outer)
 	}
 	return out
 }
@@ -164,7 +170,9 @@ func (b *builder) guardOutside(g *reconciler.Group, outside []object.HostLink) {
 	}
 
 	unencrypted := slices.ContainsFunc(b.acceptedBackends(), func(o record.Backend) bool { return o.Kind != string(schema.BackendWireGuard) })
-	for _, f := range b.families {
+	for _, f := range b.forwardedFamilies() {
+		g.Objects = append(g.Objects, b.guardBridges(f, outside)...)
+
 		for _, l := range outside {
 			g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetOutsideLinks, Link: l.Name})
 			if unencrypted && b.leadsToPeers(l) {
@@ -180,6 +188,28 @@ func (b *builder) guardOutside(g *reconciler.Group, outside []object.HostLink) {
 	if !b.cluster.MetadataAccess {
 		b.addRanges(g, object.SetMetadataAddresses, metadataAddresses)
 	}
+}
+
+// guardBridges returns the objects that close the networks of container engines to the outside links that are bridges.
+func (b *builder) guardBridges(f schema.Family, outside []object.HostLink) []reconciler.Object {
+	bridges := lists.Filter(outside, func(l object.HostLink) bool { return l.IsBridge })
+	if len(bridges) == 0 || b.Host.forwards(f) {
+		return nil
+	}
+
+	out := []reconciler.Object{object.Chain{Family: f, Method: object.MethodBridgeRouted}}
+	for _, l := range bridges {
+		out = append(out,
+			object.Chain{Family: f, Method: object.MethodGuardBridge, Link: l.Name},
+			object.Element{Family: f, Set: object.SetRoutedBridges, Link: l.Name})
+	}
+
+	for _, l := range b.Host.HostLinks {
+		if l.OfEngine {
+			out = append(out, object.Element{Family: f, Set: object.SetEngineBridges, Link: l.Name})
+		}
+	}
+	return out
 }
 
 // clientRanges returns the outside hosts that may connect to pods.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // hostLinks is what the target last read about the links of the host.
@@ -105,6 +106,7 @@ func (t *Target) updateHostLinks(links []kernelLink) error {
 		now = append(now, h)
 	}
 	slices.SortFunc(now, func(a, b object.HostLink) int { return cmp.Compare(a.Name, b.Name) })
+	t.markEngineBridges(now, links)
 
 	if t.hostLinks.watched && !slices.EqualFunc(now, t.hostLinks.links, object.HostLink.Equal) {
 		t.inputsChanged = true
@@ -112,6 +114,22 @@ func (t *Target) updateHostLinks(links []kernelLink) error {
 	t.hostLinks.links = now
 
 	return nil
+}
+
+// markEngineBridges sets OfEngine if a bridge leads to other machines. On other hosts, containers would only start needless rounds.
+func (t *Target) markEngineBridges(own []object.HostLink, links []kernelLink) {
+	isOutside := func(l kernelLink) bool {
+		return l.Type() == "bridge" &&
+			(t.isUnderlay(l.index) || slices.ContainsFunc(own, func(h object.HostLink) bool { return h.Name == l.name && h.Uplink }))
+	}
+	if t.options.EngineBridges == nil || !slices.ContainsFunc(links, isOutside) {
+		return
+	}
+
+	engines := t.options.EngineBridges(lists.Map(links, func(l kernelLink) netlink.Link { return l.Link }))
+	for i := range own {
+		own[i].OfEngine = slices.Contains(engines, own[i].Name)
+	}
 }
 
 // isExemptFromForwarding reports whether IPv4 forwarding is on for the host, but off for a link.

@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+	"github.com/vishvananda/netlink"
 
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler"
@@ -37,6 +38,8 @@ import (
 
 // Options are the parameters of a Target.
 type Options struct {
+	// EngineBridges returns the names of the bridges of container engines among the host's links. It may be nil.
+	EngineBridges func([]netlink.Link) []string
 	// Cluster is the name in the marks. Links of another cluster on this host
 	// are foreign.
 	Cluster string

@@ -36,7 +36,7 @@ func parseCounter(b []byte) (c Count) {
 	return c
 }
 
-// Counters returns the counters of the given sets, or of all sets with
+// Counters returns the counters of the given sets, or of all sets of the skeleton with
 // counters. It runs concurrently with commits. Elements may be missing while
 // frontends are added or removed.
 func (t *Target) Counters(ctx context.Context, sets ...object.SetName) (map[object.Element]Count, error) {
@@ -44,7 +44,14 @@ func (t *Target) Counters(ctx context.Context, sets ...object.SetName) (map[obje
 	err := withConn(t.netns, unix.NETLINK_NETFILTER, func(conn *netlink.Conn) error {
 		for _, f := range ruleset.Families() {
 			r := &reader{conn: conn, family: f}
-			for _, l := range ruleset.AllLayouts(f) {
+			layouts := ruleset.AllLayouts(f)
+			for _, set := range sets {
+				if l, ok := ruleset.ChainLayout(f, set); ok {
+					layouts = append(layouts, l)
+				}
+			}
+
+			for _, l := range layouts {
 				if !l.Counts || l.Dynamic || len(sets) > 0 && !slices.Contains(sets, l.Name) {
 					continue
 				}

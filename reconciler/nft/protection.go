@@ -178,10 +178,7 @@ func (t *Target) copyPlainTables() error {
 func (t *Target) copyOf(f schema.Family) (*transaction, error) {
 	x := &transaction{drop: []schema.Family{f}, create: []schema.Family{f}}
 	for _, o := range objectsOfFamily(t.seen, f) {
-		if c, ok := o.(object.Chain); ok {
-			x.chains = append(x.chains, c)
-		}
-		x.addChange(nil, o)
+		x.addObject(o)
 	}
 	if f == schema.Bridge {
 		return x, nil

@@ -65,6 +65,14 @@ func (x *transaction) addChange(before, after reconciler.Object) {
 	}
 }
 
+// addObject adds a chain or an element of a table that the transaction creates.
+func (x *transaction) addObject(o reconciler.Object) {
+	if c, ok := o.(object.Chain); ok {
+		x.chains = append(x.chains, c)
+	}
+	x.addChange(nil, o)
+}
+
 // send queues the transaction's messages.
 func (x *transaction) send(c *nftables.Conn) error {
 	for _, f := range x.drop {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -49,6 +50,9 @@ func (r *reader) readChains() (map[string][]ruleset.Rule, error) {
 	}
 	if _, ok := rules[ruleset.RevisionName()]; !ok && r.content.version != 0 {
 		r.reportDamage("it has the rules of another release")
+	}
+	if slices.Contains(unknown, guardMarker) {
+		r.content.damage = object.DamageOnlyGuard
 	}
 	if len(unknown) > 0 {
 		r.reportDamage("chain %s was not created by poplin", unknown[0])

@@ -57,6 +57,10 @@ const (
 	MethodAwaitPaused Method = "await-paused"
 	// MethodGuardMesh drops packets from or to the addresses of a mesh, except those between nodes on Link and on RelayDevice.
 	MethodGuardMesh Method = "guard-mesh"
+	// MethodGuardBridge sends the connections that this host routes from the bridge Link to MethodBridgeRouted.
+	MethodGuardBridge Method = "guard-bridge"
+	// MethodBridgeRouted drops those to SetEngineBridges, and counts the rest. It is no base chain, and has no Link.
+	MethodBridgeRouted Method = "bridge-routed"
 	// MethodGuardClients lets the WireGuard clients on Link reach only pods, and the DNS server at Address if that is valid.
 	MethodGuardClients Method = "guard-clients"
 )
@@ -109,7 +113,7 @@ func (c Chain) Name() string {
 		return fmt.Sprintf("%s/%s/%x", c.Method, c.Link, c.Address.AsSlice()) // nft accepts no colons in names
 	case c.Link != "":
 		return fmt.Sprintf("%s/%s", c.Method, c.Link)
-	case c.Method == MethodIsolatedIngress:
+	case c.Method == MethodIsolatedIngress, c.Method == MethodBridgeRouted:
 		return string(c.Method)
 	}
 
@@ -169,6 +173,10 @@ func (c Chain) SourcesSet() SetName { return SetName(sourcesPrefix + c.Service) 
 
 // Chain returns the chain with which a set is created and deleted. ok is false for the sets of the skeleton.
 func (s SetName) Chain(f schema.Family) (_ Chain, ok bool) {
+	if s == SetEngineBridges || s == SetRoutedBridges {
+		return Chain{Family: f, Method: MethodBridgeRouted}, true
+	}
+
 	service, ok := strings.CutPrefix(string(s), sourcesPrefix)
 	return Chain{Family: f, Method: MethodSources, Service: service}, ok
 }
@@ -180,6 +188,8 @@ func (c Chain) Required() (_ Chain, ok bool) {
 		return c.Recall(), true
 	case c.Method == MethodSources && c.NodePort:
 		return c.SourcesSet().Chain(c.Family)
+	case c.Method == MethodGuardBridge:
+		return Chain{Family: c.Family, Method: MethodBridgeRouted}, true
 	}
 	return Chain{}, false
 }

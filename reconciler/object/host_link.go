@@ -22,6 +22,8 @@ type HostLink struct {
 	// and tunnels, are not uplinks unless they have a default route.
 	Uplink   bool
 	IsBridge bool
+	// OfEngine marks the bridges of Docker and podman, but only on a host whose uplink is a bridge.
+	OfEngine bool `json:",omitzero"`
 	NoARP    bool // as for most tunnels
 	// NoCarrier says that an uplink is up, but its cable or peer is not.
 	NoCarrier bool
@@ -37,6 +39,6 @@ type HostLink struct {
 // Equal reports whether l and o are equal.
 func (l HostLink) Equal(o HostLink) bool {
 	return l.Name == o.Name && l.MAC == o.MAC && l.Uplink == o.Uplink && l.IsBridge == o.IsBridge && l.AcceptsRA == o.AcceptsRA &&
-		l.NoARP == o.NoARP && l.NoCarrier == o.NoCarrier && l.NoForwarding == o.NoForwarding &&
+		l.OfEngine == o.OfEngine && l.NoARP == o.NoARP && l.NoCarrier == o.NoCarrier && l.NoForwarding == o.NoForwarding &&
 		slices.Equal(l.Networks, o.Networks) && slices.Equal(l.Addresses, o.Addresses) && slices.Equal(l.Netfilter, o.Netfilter)
 }

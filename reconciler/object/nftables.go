@@ -25,6 +25,9 @@ type Table struct {
 	Damage string
 }
 
+// DamageOnlyGuard is the damage of a table that was loaded at boot, or after a flush without a daemon.
+const DamageOnlyGuard = "it has only the saved rules of the guarded links"
+
 // TableName is the name of the tables of all families.
 const TableName = "poplin"
 
@@ -177,6 +180,15 @@ const (
 	// SetMetadataAddresses (intervals): addresses of cloud providers' metadata
 	// services, which identify the node by its address. Pods may not reach them.
 	SetMetadataAddresses SetName = "metadata-addresses"
+)
+
+// The sets of the chain bridge-routed.
+const (
+	// SetEngineBridges: oifname of the networks of Docker and podman.
+	SetEngineBridges SetName = "engine-bridges"
+	// SetRoutedBridges (with counters): iifname of outside links that are bridges. It counts the
+	// first packets that this host routes for outside hosts.
+	SetRoutedBridges SetName = "routed-bridges"
 )
 
 // PodLinkPrefix starts the names of the host's ends of pods' veth pairs, and of no other

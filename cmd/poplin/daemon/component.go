@@ -147,8 +147,6 @@ func (n *node) newComponents() []rounds.Component {
 	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
 	twins := &mesh.Twins{Solicit: hostfacts.SolicitNeighbour, LastRound: n.status.snapshot}
-	savedTables := monitor.NewSavedTables(t.nft, monitor.NFTablesFiles(), o.Log)
-	forged := &monitor.ForgedPackets{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 
 	absences := &containers.Absences{Node: o.Node, Docker: n.docker}
 	n.survey.Absent = absences.Of
@@ -177,9 +175,6 @@ func (n *node) newComponents() []rounds.Component {
 		n.trafficComponent(),
 		{Run: tables.Run, Problems: tables.Problems, Costly: true},
 		{Run: owners.Run, Finish: owners.Finish, Problems: owners.Problems},
-		{Run: n.gaps.Run, Finish: n.gaps.Finish, Problems: n.gaps.Problems},
-		{Run: savedTables.Run, Problems: savedTables.Problems},
-		{Run: forged.Run, Describe: forged.Describe},
 	}
 	services := []rounds.Component{
 		{Run: outside.Run, Finish: outside.Finish, Problems: outside.Problems},
@@ -201,6 +196,7 @@ func (n *node) newComponents() []rounds.Component {
 		n.ports.Components(),
 		n.live.mesh.Components(twins, mesh.ClientSessions{Devices: t.wireguard}),
 		network,
+		n.ruleComponents(),
 		n.survey.Components(),
 		services,
 		n.live.projects.Components(),
@@ -209,6 +205,24 @@ func (n *node) newComponents() []rounds.Component {
 		n.engines.Components(containers.NewDockerNetwork(n.engines, t.nft, n.kick), absences, n.kick),
 		cluster,
 	)
+}
+
+// ruleComponents keep the node's rules in force through reloads and boots, and report what the rules count.
+func (n *node) ruleComponents() []rounds.Component {
+	tables, log := n.targets.nft, n.o.Log
+
+	saved := monitor.NewSavedTables(tables, monitor.NFTablesFiles(), log)
+	guard := &guardSaver{spool: n.saved.spool, log: log}
+	routed := &monitor.RoutedBridges{NFT: tables}
+	forged := &monitor.ForgedPackets{NFT: tables, LastRound: n.status.snapshot, Log: log}
+
+	return []rounds.Component{
+		{Run: n.gaps.Run, Finish: n.gaps.Finish, Problems: n.gaps.Problems},
+		{Run: saved.Run, Problems: saved.Problems},
+		{Finish: guard.Finish},
+		{Problems: routed.Problems, Costly: true},
+		{Run: forged.Run, Describe: forged.Describe},
+	}
 }
 
 func (n *node) trafficComponent() rounds.Component {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/overlay/udp"
@@ -53,7 +54,7 @@ func targetOptionsFor(c *schema.Cluster) targetOptions {
 func openTargets(o Options, with targetOptions) (t targets, err error) {
 	t.linux, err = linux.New(linux.Options{
 		Cluster: with.cluster, HairpinBridge: with.hairpinBridge, ReadOnly: with.readOnly,
-		StateDir: o.StateDir, Spool: with.spool, MountNS: o.MountNS, Log: o.Log,
+		StateDir: o.StateDir, Spool: with.spool, MountNS: o.MountNS, EngineBridges: host.EngineBridges, Log: o.Log,
 	})
 	if err != nil {
 		return t, err

@@ -113,7 +113,7 @@ func (p PacketExplainer) dropReason(w ruleset.Path) string {
 	switch last.Chain {
 	case object.ChainGuardPort:
 		return fmt.Sprintf("port %d is for the overlay, and no peer has the address %s", p.Query.To.Address.Port(), w.Source)
-	case object.ChainOutside, object.ChainRouted:
+	case object.ChainOutside, object.ChainRouted, string(object.MethodBridgeRouted):
 		return fmt.Sprintf("%s is outside the cluster, and not in its clientCIDRs", w.Source)
 	case object.ChainGuardGossip, "prerouting", "output":
 		return fmt.Sprintf("port %d of nodes is for nodes only", p.Query.To.Address.Port())

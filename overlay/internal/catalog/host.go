@@ -126,6 +126,12 @@ var hostProblems = []Problem{
 		Remedy:  "Set `spec.guardedLinks` in the Cluster: `uplinks` guards the link, and `underlay` leaves it open.",
 	},
 	{
+		Code: "bridge-routed", Level: Warning,
+		Meaning: "In the last hour, hosts on a [guarded bridge](reference/security.md#guarded-links) have used the node as a router.",
+		Remedy: "If that is intended, list them in `spec.clientCIDRs`, or enable forwarding in `/etc/sysctl.d`. Both also open the " +
+			"networks of Docker and podman to them. Otherwise drop their packets in a forward chain of your own.",
+	},
+	{
 		Code: "node-address-unused", Level: Warning,
 		Meaning: "An address of the Node document is not an underlay address. In a mesh: a relay lacks an address at which the " +
 			"others call it.",

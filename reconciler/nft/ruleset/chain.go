@@ -67,6 +67,10 @@ func ChainRules(c object.Chain) []Rule {
 		return replyRules(c)
 	case object.MethodPinnedFlows:
 		return pinnedRules(c)
+	case object.MethodGuardBridge:
+		return guardBridgeRules(c)
+	case object.MethodBridgeRouted:
+		return bridgeRoutedRules(c.Family)
 	case object.MethodGuardMesh:
 		return guardMeshRules(c)
 	case object.MethodGuardClients:
@@ -208,7 +212,7 @@ func ParseChain(f schema.Family, name string) (c object.Chain, ok bool) {
 		return parseLinkChain(f, name)
 	}
 
-	if method := object.Method(name); method.IsPolicy() {
+	if method := object.Method(name); method.IsPolicy() || method == object.MethodBridgeRouted {
 		return object.Chain{Family: f, Method: method}, f != schema.Bridge
 	}
 

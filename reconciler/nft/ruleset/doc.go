@@ -127,6 +127,10 @@
 // bridges. While an endpoint may be behind such a port, hide-hairpin and restore-hairpin do
 // the same for its connections to itself.
 //
+// The chain routed cannot guard an uplink that is a bridge: with br_netfilter, it would drop the
+// packets of guests. The chain guard-bridge takes its place in the forward hook. It closes only
+// the networks of container engines, because such hosts often route on purpose.
+//
 // A node that takes a load-balancer address over does not know its open connections, and their
 // segments would be answered with resets. While a peer may only be paused, the chain await-paused
 // drops such segments. Clients repeat them until the address has returned, or the chain is gone.

@@ -127,8 +127,12 @@ func Layouts(f schema.Family) map[object.SetName]Layout {
 
 // ChainLayouts returns the layouts of the sets that are created and deleted with a chain.
 func ChainLayouts(c object.Chain) []Layout {
-	if c.Method == object.MethodSources && !c.NodePort {
+	switch {
+	case c.Method == object.MethodSources && !c.NodePort:
 		return []Layout{{Name: c.SourcesSet(), Key: []Field{FieldPrefix}}}
+	case c.Method == object.MethodBridgeRouted:
+		link := []Field{FieldLink}
+		return []Layout{{Name: object.SetEngineBridges, Key: link}, {Name: object.SetRoutedBridges, Key: link, Counts: true}}
 	}
 	return nil
 }

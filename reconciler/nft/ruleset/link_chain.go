@@ -18,7 +18,7 @@ import (
 // ChainHook returns the hook of a base chain, and nil for a chain that selects endpoints.
 func ChainHook(c object.Chain) *Hook {
 	switch c.Method {
-	case object.MethodPolicyForward:
+	case object.MethodPolicyForward, object.MethodGuardBridge:
 		return policyHook(nftables.ChainHookForward)
 	case object.MethodPolicyInput:
 		return policyHook(nftables.ChainHookInput)

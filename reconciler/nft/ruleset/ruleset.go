@@ -46,7 +46,7 @@ func New(s reconciler.State, f schema.Family) *Table {
 			// The other chains cancel each other out, or ignore the first packet of a connection.
 			switch o.Method {
 			case object.MethodHostSource, object.MethodClientSource, object.MethodSameBridge, object.MethodPolicyForward, object.MethodPolicyInput,
-				object.MethodPublishedPorts, object.MethodGuardClients, object.MethodGuardMesh:
+				object.MethodPublishedPorts, object.MethodGuardClients, object.MethodGuardMesh, object.MethodGuardBridge:
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"errors"
+
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
@@ -15,9 +17,10 @@ func newRestoreFirewallCommand(program cmdutil.Options) *cobra.Command {
 		Use:   "restore-firewall",
 		Short: "Load the saved firewall of this host, if it is missing",
 		Long: `Load the firewall that the daemon has saved for its confirmed revision, unless
-the kernel has it. The command needs neither the daemon nor the documents, and
-does nothing on a host without spec.firewall. If the state directory has the
-file firewall.off, it removes the firewall instead.
+the kernel has it. If the state directory has the file firewall.off, remove the
+firewall instead. Also load the saved rules of the guarded links, which keep
+neighbours from routing through the host. The command needs neither the daemon
+nor the documents.
 
 With systemd, poplin-firewall.service runs the command at boot, before the
 network and Docker start, and after each reload of nftables.service. Without
@@ -29,7 +32,7 @@ systemd, run it at these moments yourself.`,
 			if err != nil {
 				return err
 			}
-			return exit.With(exit.Runtime, firewall.Restore(c.Context(), o.StateDir, o.RunDir, o.Log))
+			return exit.With(exit.Runtime, errors.Join(firewall.Restore(c.Context(), o.StateDir, o.RunDir, o.Log), daemon.RestoreGuard(o)))
 		},
 	}
 

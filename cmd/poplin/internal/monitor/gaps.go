@@ -123,9 +123,15 @@ func restoresRules(plan reconciler.Plan) (restores, replaces bool) {
 	for _, op := range plan {
 		_, isTable := op.After.(object.Table)
 		restores = restores || isTable || (op.Cause == reconciler.CauseDrift && object.TableFamily(op.Object()) != 0)
-		replaces = replaces || (isTable && op.Before != nil)
+		replaces = replaces || (isTable && hadRules(op.Before))
 	}
 	return restores, replaces
+}
+
+// hadRules reports whether a table, or nil, may have had all rules of some release.
+func hadRules(before reconciler.Object) bool {
+	table, exists := before.(object.Table)
+	return exists && table.Damage != object.DamageOnlyGuard
 }
 
 // startOfGap returns the earliest time at which the rules may have been missing.

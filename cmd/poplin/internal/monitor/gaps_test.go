@@ -44,6 +44,7 @@ func TestRuleGaps(t *testing.T) {
 	table := object.NewTable(schema.IPv4)
 	created := reconciler.Op{Verb: reconciler.Add, After: table}
 	replaced := reconciler.Op{Verb: reconciler.Change, Before: object.Table{Family: schema.IPv4}, After: table}
+	guardReplaced := reconciler.Op{Verb: reconciler.Change, Before: object.Table{Damage: object.DamageOnlyGuard}, After: table}
 	element := reconciler.Op{Verb: reconciler.Add, After: object.Element{Family: schema.IPv4}, Cause: reconciler.CauseConfig}
 	drift := element
 	drift.Cause = reconciler.CauseDrift
@@ -67,6 +68,7 @@ func TestRuleGaps(t *testing.T) {
 		"flush":                {true, []rounds.Snapshot{roundAt(last, created), roundAt(time.Now(), created)}, intact},
 		"deleted element":      {false, []rounds.Snapshot{roundAt(start), roundAt(last), roundAt(time.Now(), drift)}, intact},
 		"flush while stopped":  {false, []rounds.Snapshot{roundAt(start, created), roundAt(last)}, unknown},
+		"only the guard":       {false, []rounds.Snapshot{roundAt(start, guardReplaced), roundAt(last)}, unknown},
 		"before gossip":        {false, []rounds.Snapshot{early}, nil},
 		"after gossip":         {false, []rounds.Snapshot{early, roundAt(last)}, unknown},
 		"no timestamps":        {false, []rounds.Snapshot{roundAt(last), unstamped}, unknown},
