@@ -56,6 +56,8 @@ const (
 	NodeNames Name = "node-names.json"
 	// Firewall has the confirmed rules of the host's firewall, for the next boot.
 	Firewall Name = "firewall.json"
+	// FirewallPods has the part of those rules that concerns pods.
+	FirewallPods Name = "firewall-pods.json"
 	// ProjectData says which other hosts have data of which projects.
 	ProjectData Name = "project-data.json"
 	// Guard has the rules of the guarded links, for the next boot.
@@ -68,7 +70,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served, NodeNames, Firewall, ProjectData, Guard,
+		Served, NodeNames, Firewall, FirewallPods, ProjectData, Guard,
 	}
 }
 
@@ -77,14 +79,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 10
+const version = 11
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case Guard:
+	case FirewallPods:
 		return version
+	case Guard:
+		return 10
 	case ProjectData:
 		return 9
 	case Firewall:

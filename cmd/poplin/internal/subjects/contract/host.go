@@ -22,10 +22,16 @@ type Host struct {
 	Guests  []string `json:"guests,omitempty"`
 
 	Learned
+	// PeerSubnets are the subnets of the other nodes, sorted.
+	PeerSubnets []netip.Prefix `json:"peerSubnets,omitempty"`
+	// KeptLogins are the containers that had logged in to a restricted SSH when the host was upgraded from 0.5.0.
+	KeptLogins []Client `json:"keptLogins,omitempty"`
 
 	// Logins are the SSH clients that are logged in, or have just been. Clients are all others that use a port.
 	Logins  []Client `json:"logins,omitempty"`
 	Clients []Client `json:"clients,omitempty"`
+	// RoutedClients use a container, a pod or a cluster IP by its own address.
+	RoutedClients []RoutedClient `json:"routedClients,omitempty"`
 	// LoginsError says why Logins may be incomplete, or is "".
 	LoginsError string `json:"loginsError,omitempty"`
 
@@ -58,4 +64,11 @@ type Client struct {
 	Port uint16 `json:"port,omitempty"`
 	// To is the address that the client has dialled, if that is known.
 	To netip.Addr `json:"to,omitzero"`
+}
+
+// RoutedClient is a Client whose packets the host forwards.
+type RoutedClient struct {
+	Client
+	// Bridge is the link that leads to the destination.
+	Bridge string `json:"bridge"`
 }

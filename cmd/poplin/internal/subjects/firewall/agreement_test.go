@@ -4,6 +4,7 @@ package firewall
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -43,7 +44,10 @@ func parse(t interface{ Fatalf(string, ...any) }, common, own string) *schema.Co
 	return config
 }
 
-var testHost = contract.Host{Node: "alpha", Addresses: hostAddresses, SSHPorts: []uint16{22}, HasSSH: true, Engines: []string{"docker0"}}
+var testHost = contract.Host{
+	Node: "alpha", Addresses: hostAddresses, SSHPorts: []uint16{22}, HasSSH: true, Engines: []string{"docker0"}, Guests: []string{"virbr0"},
+	PeerSubnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Learned: contract.Learned{Underlay: "wg1"},
+}
 
 func drawSettings(t *rapid.T, modes ...string) string {
 	list := func(values ...string) string {
@@ -56,7 +60,7 @@ func drawSettings(t *rapid.T, modes ...string) string {
 	var entries []string
 	for range rapid.IntRange(0, 5).Draw(t, "entries") {
 		var fields []string
-		has := rapid.SampledFrom([]int{1, 2, 3, 3, 3, 3, 4, 5, 6, 7, 7}).Draw(t, "fields")
+		has := rapid.SampledFrom([]int{1, 2, 3, 3, 3, 3, 4, 5, 6, 7, 7, 8, 10, 11, 14}).Draw(t, "fields")
 		if has&1 != 0 {
 			fields = append(fields, "ports: "+ports())
 		}
@@ -66,6 +70,9 @@ func drawSettings(t *rapid.T, modes ...string) string {
 		}
 		if has&4 != 0 {
 			fields = append(fields, "links: "+list("eth0", "wg0", "wg*", "br-lan", "wg"))
+		}
+		if has&8 != 0 {
+			fields = append(fields, "protocols: "+list("vrrp", "111", "113"))
 		}
 		entries = append(entries, "{"+strings.Join(fields, ", ")+"}")
 	}
@@ -92,16 +99,23 @@ func drawSettings(t *rapid.T, modes ...string) string {
 func drawPacket(t *rapid.T) access.Packet {
 	from := netip.MustParseAddr(rapid.SampledFrom([]string{
 		"198.51.100.1", "198.51.100.2", "198.51.100.3", "198.51.100.4", "198.51.100.5", "192.0.2.2", "192.0.2.3", "10.244.3.3", "100.64.0.1",
-		"2001:db8:1::3", "2001:db8:1::4", "2001:db8:1::5", "2001:db8::2",
+		"2001:db8:1::3", "2001:db8:1::4", "2001:db8:1::5", "2001:db8::2", "10.244.2.0",
 	}).Draw(t, "from"))
-	to := rapid.SampledFrom(lists.Filter(hostAddresses, func(a netip.Addr) bool { return a.Is4() == from.Is4() })).Draw(t, "to")
-	ports := []uint16{1, 22, 53, 68, 80, 5353, 5429, 5430, 5431, 5432, 5433, 5434, 5435, 8286, 8472, 30080, 65535}
+
+	others := lists.Map(append(slices.Sorted(maps.Keys(routedAddresses)), "127.0.0.1"), netip.MustParseAddr)
+	destinations := slices.Concat(hostAddresses, hostAddresses, others)
+	to := rapid.SampledFrom(lists.Filter(destinations, func(a netip.Addr) bool { return a.Is4() == from.Is4() })).Draw(t, "to")
+	ports := []uint16{1, 22, 22, 22, 53, 68, 80, 5353, 5429, 5430, 5431, 5432, 5433, 5434, 5435, 8286, 8472, 30080, 65535}
 	port := rapid.SampledFrom(ports).Draw(t, "port")
+
+	protocol := rapid.SampledFrom([]schema.Protocol{schema.TCP, schema.TCP, schema.TCP, schema.UDP, schema.UDP, vrrp}).Draw(t, "protocol")
+	if protocol == vrrp {
+		port = 0
+	}
 
 	return access.Packet{
 		Link:     rapid.SampledFrom(append([]string{"eth0", "eth0", "eth0"}, testLinks...)).Draw(t, "link"),
-		Protocol: rapid.SampledFrom([]schema.Protocol{schema.TCP, schema.TCP, schema.UDP}).Draw(t, "protocol"),
-		Source:   netip.AddrPortFrom(from, 0), Destination: netip.AddrPortFrom(to, port),
+		Protocol: protocol, Source: netip.AddrPortFrom(from, 0), Destination: netip.AddrPortFrom(to, port), Bridge: routedAddresses[to.String()],
 	}
 }
 
@@ -128,7 +142,7 @@ func TestPlanExplainAndKernelAgree(t *testing.T) {
 
 		isExplained := func(p access.Packet) bool {
 			packet := ruleset.Packet{Link: p.Link, Protocol: p.Protocol, Source: p.Source.Addr(), Destination: p.Destination}
-			_, drops := explain(r, packet, ruleset.Hop{Local: true}, ruleset.Path{})
+			_, drops := explain(r, packet, ruleset.Hop{Local: p.Bridge == "", Link: p.Bridge}, ruleset.Path{})
 			return !drops
 		}
 
@@ -161,13 +175,22 @@ func TestPlanExplainAndKernelAgree(t *testing.T) {
 func checkPlan(t *rapid.T, step rules.Step, p access.Packet, passed, passes bool) {
 	to := p.Destination
 	client := contract.Client{Address: p.Source.Addr(), Link: p.Link, Protocol: p.Protocol, Port: to.Port(), To: to.Addr()}
-	a := answer{Host: contract.Host{Node: "alpha", Clients: []contract.Client{client}}}
-	a.Ports.Ports = []view.Port{{Port: client.Port, Protocol: p.Protocol.NFT(), Program: "server"}}
+	a := answer{Host: contract.Host{Node: "alpha"}}
+	addClients(&a.Host, []contract.RoutedClient{{Client: client, Bridge: p.Bridge}})
+	a.Ports.Ports = []view.Port{{Port: client.Port, Protocol: p.Protocol.Name(), Program: "server"}}
 
 	lines := lostClients(step, a)
 	want := fmt.Sprintf("alpha: %s (server) loses %s", access.Port(p.Protocol, client.Port), client.Address)
+	if p.Bridge != "" {
+		want = strings.Replace(want, "(server)", fmt.Sprintf("of %s (%s)", client.To, destinationName(p.Bridge)), 1)
+	}
 	if isLost := passed && !passes; isLost != (len(lines) > 0) || (isLost && lines[0].What != want) {
 		t.Fatalf("%+v passed: %t, passes: %t; the plan has %+v", p, passed, passes, lines)
+	}
+
+	// The rest is about the ports that the host has for others.
+	if p.Bridge != "" || to.Addr().IsLoopback() {
+		return
 	}
 
 	// The lines that need no host must cover each packet whose fate changes.
@@ -175,6 +198,8 @@ func checkPlan(t *rapid.T, step rules.Step, p access.Packet, passed, passes bool
 		r.Grants = r.Beyond(other)
 		return r.Check(p).Passes
 	}
+	isInside := slices.Contains([]string{"docker0", "poplin-br0", "virbr0"}, p.Link)
+
 	switch bothEnforce := step.Before.Enforces() && step.After.Enforces(); {
 	case bothEnforce && passes && !passed && !isListed(step.After, step.Before):
 		t.Fatalf("%+v opens, but the plan has only %+v", p, step.After.Beyond(step.Before))
@@ -186,7 +211,6 @@ func checkPlan(t *rapid.T, step rules.Step, p access.Packet, passed, passes bool
 
 	// Status must not call a port closed that somebody outside reaches.
 	verdict, _ := judge(step.After, a.Ports.Ports[0])
-	isInside := slices.Contains([]string{"docker0", "poplin-br0"}, p.Link)
 	if verdict == view.Closed && step.After.Enforces() && passes && !isInside {
 		t.Fatalf("%+v passes a port that status calls closed", p)
 	}

@@ -26,6 +26,8 @@ func explain(rules access.Ruleset, packet ruleset.Packet, first ruleset.Hop, pat
 	case !rules.IsOn() || packet.Sent:
 		return "", false
 	case first.Local || rules.Restricts(p.Protocol, p.Destination):
+	case rules.Pods.Contains(p.Destination.Addr()):
+		p.Bridge = access.ClusterBridge
 	case path.Translated || first.Link == "":
 		return "", false
 	default:
@@ -45,11 +47,15 @@ func explain(rules access.Ruleset, packet ruleset.Packet, first ruleset.Hop, pat
 }
 
 func remedy(p access.Packet) string {
-	from := access.Quoted(p.Source.Addr())
-	if p.Bridge != "" {
-		return fmt.Sprintf("to accept it, use a published port, or add {from: [%s]} to spec.firewall.allow", from)
+	field := "ports"
+	if !p.Protocol.HasPorts() {
+		field = "protocols"
+	}
+
+	if access.LoopbackRange.Contains(p.Destination.Addr()) {
+		return "only the host itself reaches its loopback addresses"
 	}
 
 	port := access.Port(p.Protocol, p.Destination.Port())
-	return fmt.Sprintf("to accept it, add {ports: [%s], from: [%s]} to spec.firewall.allow", port, from)
+	return fmt.Sprintf("to accept it, add {%s: [%s], from: [%s]} to spec.firewall.allow", field, port, access.Quoted(p.Source.Addr()))
 }

@@ -2,10 +2,13 @@
 //
 //	firewall.go         the loop that follows the documents and the host
 //	saved.go            the rules for the next boot, and what a restart must not forget
-//	kernel.go, gap.go   the state of the table, and connections that began while it was missing
+//	kernel.go           the state of the table
+//	connections.go      who is connected now
+//	cut.go              connections that began while the table was missing, or whose client has lost its access
 //	restore.go          the commands that work without a daemon
 //	problems.go         what status reports
 //	ports.go, survey.go what is open on this node, and on all
+//	denials.go          who was denied, or would have been
 //	plan.go, explain.go who loses access by a revision, and the verdict on one packet
 //	access/             the pure evaluation that all of these share
 //	host/, table/       read the host, and write the kernel's table
@@ -97,9 +100,9 @@ type compilation struct {
 func New(o Options) *Firewall {
 	f := &Firewall{o: o, wake: make(chan struct{}, 1)}
 
-	if err := o.Spool.Load(durable.Firewall, &f.state); err != nil {
-		f.state = saved{}
-		o.Log.Warn("the saved rules of the firewall are lost", "error", err)
+	var err error
+	if f.state, err = loadSaved(o.Spool); err != nil {
+		o.Log.Warn("saved rules of the firewall are lost", "error", err)
 	} else {
 		f.written = new(f.state)
 	}
@@ -177,9 +180,11 @@ func (f *Firewall) needsPolls() bool {
 func (f *Firewall) Prepare(in planner.Inputs, result planner.Result) {
 	f.mu.Lock()
 	learned := learnedFrom(in, result, f.state.Learned)
-	isChanged := !reflect.DeepEqual(learned, f.state.Learned)
+	subnets := peerSubnets(result)
+	isChanged := !reflect.DeepEqual(learned, f.state.Learned) || !slices.Equal(subnets, f.state.pods.PeerSubnets)
 
 	f.state.Learned = learned
+	f.state.pods.PeerSubnets = subnets
 	f.containerPorts = lists.Map(containerUses(in), func(u use) schema.Ports { return u.port })
 	f.mu.Unlock()
 
@@ -211,7 +216,7 @@ func (f *Firewall) Sync(ctx context.Context) error {
 	defer f.mu.Unlock()
 
 	running := f.o.Documents.Current()
-	readErr := f.compile(running)
+	readErr := f.compile(ctx, running)
 
 	wanted := f.compiled.running
 	switch {
@@ -231,7 +236,7 @@ func (f *Firewall) Sync(ctx context.Context) error {
 }
 
 // compile updates f.compiled. With the mode off it does not read the host.
-func (f *Firewall) compile(r *revision.Revision) error {
+func (f *Firewall) compile(ctx context.Context, r *revision.Revision) error {
 	if r == nil {
 		f.compiled = compilation{running: f.state.Rules, confirmed: f.state.Rules}
 		return nil
@@ -250,6 +255,9 @@ func (f *Firewall) compile(r *revision.Revision) error {
 	if r == f.compiled.revision && reflect.DeepEqual(h, f.compiled.host) {
 		return err
 	}
+
+	f.keepLogins(ctx, confirmed, h)
+	h.KeptLogins = f.state.pods.KeptLogins
 
 	f.compiled = compilation{revision: r, host: h, running: access.Compile(r.Config, r.Fallback, h)}
 	f.compiled.confirmed = f.compiled.running

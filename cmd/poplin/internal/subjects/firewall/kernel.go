@@ -25,6 +25,8 @@ type kernel struct {
 	listening []schema.Ports
 	udpPorts  map[uint16]bool // that had a socket at the last poll
 	gap       *gap
+	// replaced has earlier rules whose clients may still have connections that the current ones deny.
+	replaced []access.Ruleset
 }
 
 // apply changes the table where it differs from some rules.
@@ -56,7 +58,7 @@ func (f *Firewall) apply(ctx context.Context, wanted access.Ruleset) error {
 	}
 
 	k.listening = listening
-	return errors.Join(err, f.closeGap(ctx))
+	return errors.Join(err, f.cutConnections(ctx))
 }
 
 func (f *Firewall) load(wanted access.Ruleset, listening []schema.Ports, isDamaged bool) error {
@@ -75,6 +77,7 @@ func (f *Firewall) load(wanted access.Ruleset, listening []schema.Ports, isDamag
 		f.o.Log.Info("firewall restored", "mode", wanted.Mode)
 	}
 
+	k.noteReplaced(wanted)
 	k.isOwned = true
 	k.isClean = false
 	k.rules = wanted

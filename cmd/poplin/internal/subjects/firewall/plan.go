@@ -7,11 +7,14 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
@@ -77,7 +80,22 @@ func notesOn(step rules.Step, a answer) (notes []string) {
 	if !step.Before.IsOn() && step.After.Enforces() {
 		notes = append(notes, "without an audit, only the clients that are connected now are known; consider mode: audit first")
 	}
+	if step.Before.Mode == schema.FirewallAudit && step.After.Enforces() {
+		notes = append(notes, describeAudit(a.Host.Node, a.Ports.RecordedSince))
+	}
 	return notes
+}
+
+// describeAudit says how far back the audit of a node knows the clients. since is zero for a node of 0.5.0.
+func describeAudit(node string, since time.Time) string {
+	switch age := time.Since(since); {
+	case since.IsZero():
+		return fmt.Sprintf("the age of the audit of %s is not known; it knows no clients from before the last boot", node)
+	case age < table.Memory-time.Minute:
+		const young = "the audit of %s began only %s ago, so it may lack clients such as nightly jobs; a boot starts it again"
+		return fmt.Sprintf(young, node, max(age, 0).Round(time.Second))
+	}
+	return "an audit knows the clients of the last 24 hours"
 }
 
 func shorten(list []planner.Consequence) []planner.Consequence {
@@ -92,33 +110,65 @@ func shorten(list []planner.Consequence) []planner.Consequence {
 
 // lostClients returns a line for each port that a client uses, or has used during the audit, and can no longer reach.
 func lostClients(step rules.Step, a answer) []planner.Consequence {
-	lost := map[schema.Ports][]netip.Addr{}
-	dialled := map[schema.Ports]netip.Addr{}
-
-	for _, c := range lists.Filter(a.Host.Clients, step.Denies) {
-		port := access.Port(c.Protocol, c.Port)
-		lost[port] = append(lost[port], c.Address)
-		dialled[port] = c.To
+	// destination has an address only if the host routes the packets.
+	type destination struct {
+		port    schema.Ports
+		address netip.Addr
 	}
+	lost := map[destination][]contract.RoutedClient{}
 
-	var out []planner.Consequence
-	for _, port := range slices.SortedFunc(maps.Keys(lost), comparePorts) {
-		hasPort := func(p view.Port) bool {
-			return p.Access != view.Local && access.Port(protocolOf(p), p.Port) == port && isOn(p, dialled[port])
-		}
-
-		p := lists.First(a.Ports.Ports, hasPort)
-		if p.Port == 0 && port.Protocol == schema.UDP { // conntrack also has the datagrams that nobody wanted
+	forHost := lists.Map(a.Host.Clients, func(c contract.Client) contract.RoutedClient { return contract.RoutedClient{Client: c} })
+	for _, c := range slices.Concat(forHost, a.Host.RoutedClients) {
+		if p := access.RoutedPacketOf(c); step.Before.Drops(p) || !step.After.Drops(p) {
 			continue
 		}
 
-		slices.SortFunc(lost[port], netip.Addr.Compare)
-		clients := text.JoinFirst(lists.Map(slices.Compact(lost[port]), netip.Addr.String), shownNames, ", ")
+		to := destination{port: access.Port(c.Protocol, c.Port)}
+		if c.Bridge != "" {
+			to.address = c.To
+		}
+		lost[to] = append(lost[to], c)
+	}
 
-		what := fmt.Sprintf("%s: %s (%s) loses %s", a.Host.Node, port, cmp.Or(p.Program, "no listener"), clients)
-		out = append(out, planner.Consequence{What: schema.Printable(what), Severity: planner.Harmful})
+	var out []planner.Consequence
+	inOrder := func(a, b destination) int { return cmp.Or(a.address.Compare(b.address), comparePorts(a.port, b.port)) }
+
+	for _, to := range slices.SortedFunc(maps.Keys(lost), inOrder) {
+		if port := describeLost(a.Ports.Ports, lost[to]); port != "" {
+			what := fmt.Sprintf("%s: %s loses %s", a.Host.Node, port, clientNames(lost[to]))
+			out = append(out, planner.Consequence{What: schema.Printable(what), Severity: planner.Harmful})
+		}
 	}
 	return out
+}
+
+// describeLost names the port of some clients with its program. It returns "" for packets that nobody has wanted.
+func describeLost(rows []view.Port, clients []contract.RoutedClient) string {
+	c := clients[0]
+	port := access.Port(c.Protocol, c.Port)
+
+	row := slices.IndexFunc(rows, func(p view.Port) bool {
+		return portsOf(p) == port && slices.ContainsFunc(clients, func(c contract.RoutedClient) bool { return isRowOf(p, c) })
+	})
+
+	switch {
+	case c.Bridge != "":
+		return fmt.Sprintf("%s of %s (%s)", port, c.To, destinationName(c.Bridge))
+	case row >= 0:
+		return fmt.Sprintf("%s (%s)", port, cmp.Or(rows[row].Program, "no listener"))
+	case c.Protocol == schema.TCP || c.Protocol == schema.SCTP:
+		return fmt.Sprintf("%s (no listener)", port)
+	}
+	return ""
+}
+
+func clientNames(clients []contract.RoutedClient) string {
+	slices.SortFunc(clients, func(a, b contract.RoutedClient) int {
+		return cmp.Or(a.Address.Compare(b.Address), cmp.Compare(a.Link, b.Link))
+	})
+	names := lists.Map(clients, func(c contract.RoutedClient) string { return view.Denial{Address: c.Address, Link: c.Link}.Client() })
+
+	return text.JoinFirst(slices.Compact(names), shownNames, ", ")
 }
 
 // changedPorts returns a line for the ports of programs that close for all, and one for closed ones that open.
@@ -129,7 +179,7 @@ func changedPorts(step rules.Step, a answer) []planner.Consequence {
 	}
 
 	var closed, opened, openedToSome []string
-	for _, p := range a.Ports.Ports {
+	for _, p := range lists.Filter(a.Ports.Ports, func(p view.Port) bool { return p.Bridge == "" }) {
 		verdict, _ := judge(step.After, p)
 
 		switch was, is := isClosed(step.Before, p), isClosed(step.After, p); {
@@ -160,12 +210,12 @@ func changedPorts(step rules.Step, a answer) []planner.Consequence {
 func isGoing(step rules.Step, p view.Port) bool {
 	isUsedBy := func(r access.Ruleset) bool {
 		return slices.ContainsFunc(r.Grants, func(g access.Grant) bool {
-			return g.Kind != access.Entry && slices.Contains(g.Ports, access.Port(protocolOf(p), p.Port))
+			return g.Kind != access.Entry && slices.Contains(g.Ports, portsOf(p))
 		})
 	}
 	return isUsedBy(step.Before) && !isUsedBy(step.After)
 }
 
 func portText(p view.Port) string {
-	return fmt.Sprintf("%d/%s (%s)", p.Port, p.Protocol, cmp.Or(p.Program, "unknown"))
+	return fmt.Sprintf("%s (%s)", portsOf(p), cmp.Or(p.Program, "unknown"))
 }

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
@@ -16,7 +15,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/docker"
@@ -61,32 +59,6 @@ func comparePorts(a, b schema.Ports) int {
 	return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Protocol, b.Protocol))
 }
 
-// openClients returns the clients that have a connection now.
-func openClients(ctx context.Context, h contract.Host) ([]contract.Client, error) {
-	connections, err := host.Incoming(ctx, h)
-	routes := host.Routes{}
-
-	var out []contract.Client
-	seen := map[contract.Client]bool{}
-	for _, c := range connections {
-		from := c.From.Addr()
-		if !c.IsOpen {
-			continue
-		}
-
-		client := contract.Client{Address: from, Link: routes.LinkTo(from), Protocol: c.Protocol, Port: c.To.Port(), To: c.To.Addr()}
-		if !seen[client] {
-			seen[client] = true
-			out = append(out, client)
-		}
-	}
-
-	slices.SortFunc(out, func(a, b contract.Client) int {
-		return cmp.Or(a.Address.Compare(b.Address), cmp.Compare(a.Port, b.Port))
-	})
-	return out, err
-}
-
 // use is what receives the packets for a port of the host.
 type use struct {
 	port schema.Ports
@@ -129,7 +101,14 @@ func (s *Survey) listenerUses(ctx context.Context, r access.Ruleset) ([]use, err
 		}
 		out = append(out, u)
 	}
-	return out, errors.Join(tcpErr, udpErr, dockerErr)
+
+	raw, rawErr := host.RawListeners()
+	for _, l := range raw {
+		if !slices.Contains(access.AlwaysOpen, l.Protocol) {
+			out = append(out, use{port: access.Port(l.Protocol, 0), program: l.Owner.Program()})
+		}
+	}
+	return out, errors.Join(tcpErr, udpErr, rawErr, dockerErr)
 }
 
 func portKey(protocol string, port uint16) string { return fmt.Sprintf("%d/%s", port, protocol) }
@@ -178,7 +157,7 @@ func describePorts(uses []use, r access.Ruleset) []view.Port {
 			n++
 		}
 
-		p := view.Port{Port: first.port.First, Protocol: first.port.Protocol.NFT(), Program: first.program, Project: first.project}
+		p := view.Port{Port: first.port.First, Protocol: first.port.Protocol.Name(), Program: first.program, Project: first.project}
 		p.Addresses = slices.Compact(lists.Map(uses[:n], func(u use) netip.Addr { return u.address }))
 		if slices.Contains(p.Addresses, netip.Addr{}) || slices.Contains(p.Addresses, netip.IPv6Unspecified()) {
 			p.Addresses = nil
@@ -191,11 +170,13 @@ func describePorts(uses []use, r access.Ruleset) []view.Port {
 	return out
 }
 
-// protocolOf undoes schema.Protocol.NFT.
+// protocolOf undoes schema.Protocol.Name.
 func protocolOf(p view.Port) schema.Protocol {
-	hasName := func(known schema.Protocol) bool { return known.NFT() == p.Protocol }
-	return lists.First([]schema.Protocol{schema.TCP, schema.UDP, schema.SCTP}, hasName)
+	protocol, _ := schema.ParseProtocol(p.Protocol) // an unknown one is 0, which no rule has
+	return protocol
 }
+
+func portsOf(p view.Port) schema.Ports { return access.Port(protocolOf(p), p.Port) }
 
 // judge says who may reach a port from outside.
 func judge(r access.Ruleset, p view.Port) (view.Access, []view.Rule) {
@@ -214,9 +195,18 @@ func judge(r access.Ruleset, p view.Port) (view.Access, []view.Rule) {
 	verdict := view.Closed
 
 	var rules []view.Rule
+	needed := access.ReachesContainers
+	switch p.Bridge {
+	case "":
+		needed = access.ReachesHost
+	case access.ClusterBridge:
+		needed = access.ReachesPods
+		rules = append(rules, view.Rule{From: "the cluster and its clientCIDRs", Reason: "always open"})
+	}
+
 	for _, g := range r.Grants {
 		opens := func(a netip.Addr) bool { return g.Opens(protocol, netip.AddrPortFrom(a, p.Port)) }
-		if g.IsForNobody() || !slices.ContainsFunc(addresses, opens) {
+		if g.IsForNobody() || g.Reach() < needed || !slices.ContainsFunc(addresses, opens) {
 			continue
 		}
 
@@ -228,7 +218,7 @@ func judge(r access.Ruleset, p view.Port) (view.Access, []view.Rule) {
 	}
 
 	for _, e := range access.Exemptions {
-		if protocol == schema.UDP && e.Port == p.Port {
+		if p.Bridge == "" && protocol == schema.UDP && e.Port == p.Port {
 			rules = lists.AppendNew(rules, view.Rule{From: "the packets of " + e.Name, Reason: "always open"})
 		}
 	}
@@ -237,46 +227,6 @@ func judge(r access.Ruleset, p view.Port) (view.Access, []view.Rule) {
 		verdict = view.Some
 	}
 	return verdict, rules
-}
-
-// addDenials adds the recorded clients that the rules still deny, and returns them.
-func addDenials(ports []view.Port, r access.Ruleset, denials []table.Denial) []contract.Client {
-	slices.SortFunc(denials, func(a, b table.Denial) int { return cmp.Or(cmp.Compare(a.Age, b.Age), a.Client.Compare(b.Client)) })
-
-	rows := map[schema.Ports][]*view.Port{}
-	for i, p := range ports {
-		if p.Access != view.Local {
-			key := access.Port(protocolOf(p), p.Port)
-			rows[key] = append(rows[key], &ports[i])
-		}
-	}
-
-	// A client may have dialled several addresses of a row.
-	type listing struct {
-		row    *view.Port
-		client netip.Addr
-	}
-	listed := map[listing]bool{}
-
-	var clients []contract.Client
-	now, routes := time.Now(), host.Routes{}
-	for _, d := range denials {
-		client := contract.Client{Address: d.Client, Protocol: d.Port.Protocol, Port: d.Port.First, To: d.To}
-		client.Link = routes.LinkTo(d.Client)
-
-		if r.Check(access.PacketOf(client)).Passes {
-			continue
-		}
-
-		clients = append(clients, client)
-		for _, p := range rows[d.Port] {
-			if isOn(*p, d.To) && !listed[listing{p, d.Client}] {
-				listed[listing{p, d.Client}] = true
-				p.Denied = append(p.Denied, view.Denial{Address: d.Client, Packets: d.Packets, Last: now.Add(-d.Age).Truncate(time.Second)})
-			}
-		}
-	}
-	return clients
 }
 
 // isOn reports whether a port is on an address.

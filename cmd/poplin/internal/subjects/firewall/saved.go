@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"reflect"
@@ -31,11 +32,73 @@ type saved struct {
 	SSHAddresses []netip.Addr     `json:"sshAddresses,omitempty"`
 	// Logins were found for a revision that is held back. Without them, a logout or a reboot would let it pass.
 	Logins []contract.Client `json:"logins,omitempty"`
+
+	// pods is in a file of its own, so that 0.5.0 still reads this one after a downgrade.
+	pods savedPods
+}
+
+// savedPods is the content of durable.FirewallPods.
+type savedPods struct {
+	Rules       access.PodRules   `json:"rules"`
+	PeerSubnets []netip.Prefix    `json:"peerSubnets,omitempty"`
+	KeptLogins  []contract.Client `json:"keptLogins,omitempty"`
+}
+
+// loadSaved reads the state. If only the rules for pods cannot be read, it returns the others with the error.
+func loadSaved(spool *durable.Spool) (saved, error) {
+	var s saved
+	if err := spool.Load(durable.Firewall, &s); err != nil {
+		return saved{}, err
+	}
+	if !s.Rules.IsOn() || isOfFormerRelease(s.Rules) {
+		return s, nil
+	}
+
+	var pods savedPods
+	if err := spool.Load(durable.FirewallPods, &pods); err != nil {
+		return s, err
+	}
+
+	s.pods = pods
+	s.Rules.Pods = pods.Rules
+	return s, nil
+}
+
+// isOfFormerRelease reports whether 0.5.0 has compiled some rules. Only it counted the tunnels as inside.
+func isOfFormerRelease(r access.Ruleset) bool { return slices.Contains(r.Inside, "poplin*") }
+
+// keepLogins updates the SSH clients that 0.5.0 admitted without an entry, such as a VPN in a container. An upgrade must not
+// lock them out. Each stays until the documents admit it.
+func (f *Firewall) keepLogins(ctx context.Context, c *schema.Config, h contract.Host) {
+	logins := f.state.pods.KeptLogins
+	former := f.state.Rules
+
+	isUpgrade := isOfFormerRelease(former) && former.Enforces() && len(former.RestrictedSSH()) > 0
+	if !isUpgrade && len(logins) == 0 {
+		return
+	}
+
+	if isUpgrade {
+		recent, recentErr := host.Logins(ctx, h)
+		last, lastErr := host.LastLogin(ctx)
+		if err := errors.Join(recentErr, lastErr); err != nil {
+			f.o.Log.Warn("the logins from before the upgrade are not all known", "error", err)
+		}
+
+		logins = lists.Filter(append(recent, last), func(c contract.Client) bool {
+			return c.Address.IsValid() && former.AdmitsLogin(c, h)
+		})
+	}
+
+	h.KeptLogins = nil
+	next := access.Compile(c, nil, h)
+	f.state.pods.KeptLogins = lists.Filter(logins, func(c contract.Client) bool { return !next.AdmitsLogin(c, h) })
 }
 
 // save writes the state if it has changed.
 func (f *Firewall) save() error {
 	f.state.Rules = f.compiled.confirmed
+	f.state.pods.Rules = f.state.Rules.Pods
 	if len(f.state.Logins) > 0 && !f.mayHoldBack() {
 		f.state.Logins = nil
 	}
@@ -50,9 +113,9 @@ func (f *Firewall) save() error {
 
 	var err error
 	if reflect.ValueOf(content).IsZero() {
-		err = f.o.Spool.Remove(durable.Firewall)
+		err = errors.Join(f.o.Spool.Remove(durable.Firewall), f.o.Spool.Remove(durable.FirewallPods))
 	} else {
-		err = f.o.Spool.Save(durable.Firewall, content)
+		err = errors.Join(f.o.Spool.Save(durable.FirewallPods, content.pods), f.o.Spool.Save(durable.Firewall, content))
 	}
 
 	if err == nil {
@@ -76,6 +139,8 @@ const decisionTime = 3 * time.Second
 func (f *Firewall) readHost() (contract.Host, error) {
 	h, err := f.reader.Read(f.o.Node)
 	h.Learned = f.state.Learned
+	h.PeerSubnets = f.state.pods.PeerSubnets
+	h.KeptLogins = f.state.pods.KeptLogins
 
 	// While the server is stopped, a container may be about to take a port that is only in its configuration.
 	isFormer := func(port uint16) bool { return slices.Contains(f.state.SSHPorts, port) }
@@ -146,7 +211,7 @@ func (f *Firewall) inspect(ctx context.Context, c *schema.Config, servers []host
 	h.Logins = lists.AppendNew(logins, f.state.Logins...)
 	f.mu.Unlock()
 
-	if h.Clients, err = openClients(ctx, h); err != nil {
+	if err := addOpenClients(ctx, &h, access.Compile(c, nil, h)); err != nil {
 		f.o.Log.Warn("the clients of this host are not all known", "error", err)
 	}
 	return h
@@ -222,5 +287,16 @@ func learnedFrom(in planner.Inputs, result planner.Result, former contract.Learn
 	for _, p := range result.View.Peers {
 		out.Peers[p.Name] = p.Underlay
 	}
+	return out
+}
+
+// peerSubnets returns the subnets of the other nodes, sorted.
+func peerSubnets(result planner.Result) []netip.Prefix {
+	var out []netip.Prefix
+	for _, p := range result.View.Peers {
+		out = append(out, p.Subnets...)
+	}
+
+	slices.SortFunc(out, netip.Prefix.Compare)
 	return out
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )
@@ -26,10 +27,10 @@ var owner = contract.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: 
 
 // A host boots with the saved rules, before it has read any document.
 func TestCompatibleStateVersion8(t *testing.T) {
-	stateDir := filepath.Dir(compat.Fixtures(t, string(durable.Firewall))[0])
+	stateDir := filepath.Join(compat.Root(t), "cmd/poplin/internal/compat/testdata/state-8")
 
-	var state saved
-	if err := durable.OpenSpool(stateDir, "").Load(durable.Firewall, &state); err != nil {
+	state, err := loadSaved(durable.OpenSpool(stateDir, ""))
+	if err != nil {
 		t.Fatal(err)
 	}
 
@@ -52,6 +53,7 @@ func TestCompatibleStateVersion8(t *testing.T) {
 		{"eth0", node, schema.UDP, "10.96.0.10:53", false},
 		{"eth0", node, schema.UDP, "192.0.2.1:53", true},
 		{"wg0", stranger, schema.TCP, "192.0.2.1:9", false},
+		{"poplin.1", "10.244.2.2", schema.TCP, "10.244.1.1:9", false},
 		{"lo", "127.0.0.1", schema.TCP, "127.0.0.1:9", false},
 	} {
 		from := netip.AddrPortFrom(netip.MustParseAddr(c.from), 40000)
@@ -64,6 +66,74 @@ func TestCompatibleStateVersion8(t *testing.T) {
 
 	if got := state.Learned; got.Underlay != "eth0" || len(got.Peers["node-2"]) != 1 || !slices.Equal(got.TunnelPorts, []uint16{8472}) {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestCompatibleStateVersion11(t *testing.T) {
+	state, err := loadSaved(durable.OpenSpool(filepath.Dir(compat.Fixtures(t, string(durable.FirewallPods))[0]), ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, c := range []struct {
+		link, from, to, bridge string
+		isDropped              bool
+	}{
+		{"poplin.1", "10.244.2.0", "10.244.1.1:22", "", false},
+		{"poplin.1", "10.244.2.10", "10.244.1.1:22", "", true},
+		{"poplin-br0", "10.244.1.10", "10.244.1.1:22", "", true},
+		{"poplin-br0", "10.244.1.10", "10.244.1.1:9", "", false},
+		{"tun0", "100.64.0.1", "10.244.1.10:80", "poplin-br0", true},
+		{"eth0", "100.64.0.1", "10.244.1.10:80", "poplin-br0", false},
+	} {
+		from, to := netip.AddrPortFrom(netip.MustParseAddr(c.from), 40000), netip.MustParseAddrPort(c.to)
+		if state.Rules.Drops(access.Packet{Link: c.link, Protocol: schema.TCP, Source: from, Destination: to, Bridge: c.bridge}) != c.isDropped {
+			t.Errorf("want %+v", c)
+		}
+	}
+
+	if len(state.pods.PeerSubnets) == 0 {
+		t.Errorf("got %+v", state.pods)
+	}
+}
+
+// The owner has logged in through a VPN in a container, which 0.5.0 admitted without an entry.
+func TestUpgradeKeepsLoginsOfContainers(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+	shell(t, "ip link add docker0 up type veth peer name vpn; ip link set vpn up; ip address add 172.17.0.1/16 dev docker0")
+
+	bin := t.TempDir()
+	const journal = "#!/bin/sh\necho 'Accepted publickey for root from 172.17.0.2 port 40000 ssh2'\n"
+	if err := os.WriteFile(filepath.Join(bin, "journalctl"), []byte(journal), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin)
+
+	restricted := parse(t, "{mode: enforce, restrict: [22]}", "{}")
+	f := Firewall{o: Options{Log: slog.New(slog.DiscardHandler)}}
+	f.state.Rules = access.Compile(restricted, nil, testHost)
+	f.state.Rules.Inside = []string{"lo", "poplin*", "pop.*", "docker0"}
+	f.state.Rules.Pods = access.PodRules{}
+
+	// admits runs a revision, and reports whether a container can log in.
+	admits := func(c *schema.Config, container string) bool {
+		f.keepLogins(t.Context(), c, testHost)
+
+		h := testHost
+		h.KeptLogins = f.state.pods.KeptLogins
+		f.state.Rules = access.Compile(c, nil, h)
+		return f.state.Rules.AdmitsLogin(contract.Client{Address: netip.MustParseAddr(container), Link: "docker0", Protocol: schema.TCP}, h)
+	}
+
+	if !admits(restricted, "172.17.0.2") || admits(restricted, "172.17.0.3") || !admits(restricted, "172.17.0.2") {
+		t.Errorf("after the upgrade: kept %+v", f.state.pods.KeptLogins)
+	}
+
+	withEntry := parse(t, "{mode: enforce, restrict: [22], allow: [{ports: [22], links: [docker0]}]}", "{}")
+	if !admits(withEntry, "172.17.0.2") || admits(restricted, "172.17.0.2") {
+		t.Errorf("after an entry has come and gone: kept %+v", f.state.pods.KeptLogins)
 	}
 }
 

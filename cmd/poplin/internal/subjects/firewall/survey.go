@@ -173,17 +173,15 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 	a.Ports.Ports = describePorts(append(uses, translatedUses(rules, h, snap)...), rules)
 	applySourceRanges(a.Ports.Ports, snap.Result.Services)
 
-	var denied []contract.Client
+	var denied []contract.RoutedClient
 	if rules.IsOn() {
 		a.Ports.Mode = rules.Mode
 		a.Ports.Inside = rules.Inside
 
-		denials, isFull, err := table.Denials()
+		l := newLocator(h, rules)
+		note(addSessions(a.Ports.Ports, l))
+		denied, err = a.addDenials(l)
 		note(err)
-		if isFull {
-			a.Incomplete = append(a.Incomplete, "the list of denied clients is full, so new ones are not recorded")
-		}
-		denied = addDenials(a.Ports.Ports, rules, denials)
 	}
 
 	running := f.o.Documents.Current() // a node has one
@@ -196,7 +194,7 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 		a.Host = f.inspect(ctx, running.Config, f.o.Servers())
 		f.addLastLogin(ctx, &a.Host)
 		if !rules.Enforces() { // these have got through
-			a.Host.Clients = append(a.Host.Clients, denied...)
+			addClients(&a.Host, denied)
 		}
 	}
 	return a
@@ -226,9 +224,10 @@ func (f *Firewall) current() (access.Ruleset, contract.Host, error) {
 func (a answer) cut(limit int) answer {
 	const maxReasons = 8
 
-	isCut := len(a.Ports.Ports) > limit || len(a.Host.Clients) > limit || len(a.Host.Logins) > limit
+	isCut := max(len(a.Ports.Ports), len(a.Host.Clients), len(a.Host.RoutedClients), len(a.Host.Logins)) > limit
 	a.Ports.Ports = slices.Clone(head(a.Ports.Ports, limit))
 	a.Host.Clients = head(a.Host.Clients, limit)
+	a.Host.RoutedClients = head(a.Host.RoutedClients, limit)
 	a.Host.Logins = head(a.Host.Logins, limit)
 
 	withDenials := lists.Count(a.Ports.Ports, func(p view.Port) bool { return len(p.Denied) > 0 })
@@ -239,6 +238,7 @@ func (a answer) cut(limit int) answer {
 		isCut = isCut || len(denied) < len(p.Denied) || len(rules) < len(p.Rules)
 		p.Denied = denied
 		p.Rules = rules
+		p.Sessions = head(p.Sessions, limit)
 	}
 
 	a.Incomplete = head(a.Incomplete, maxReasons)

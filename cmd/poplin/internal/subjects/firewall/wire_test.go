@@ -20,14 +20,21 @@ import (
 )
 
 // The links of the test host. Each has a peer with the prefix "to-", into which the test writes packets.
-var testLinks = []string{"eth0", "wg0", "wg1", "br-lan", "docker0", "poplin-br0"}
+var testLinks = []string{"eth0", "wg0", "wg1", "br-lan", "docker0", "poplin-br0", "poplin-wg", "virbr0", "loopback0"}
 
 var hostAddresses = []netip.Addr{
 	netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("203.0.113.80"), netip.MustParseAddr("10.96.0.10"),
 	netip.MustParseAddr("2001:db8::1"),
 }
 
-// wire sends first packets to the host, and sees which of them arrive.
+// routedAddresses has the link to which the test host routes some containers, pods, peers and cluster IPs.
+var routedAddresses = map[string]string{
+	"172.17.0.2": "docker0", "2001:db8:17::2": "docker0", "10.244.1.9": "poplin-br0", "10.244.2.1": "poplin-wg", "10.96.0.20": "eth0",
+}
+
+const vrrp schema.Protocol = 112
+
+// wire sends first packets to the host, and sees which of them arrive or are forwarded.
 type wire struct {
 	packets  int
 	arrived  chan uint16 // source ports
@@ -54,6 +61,11 @@ func newWire(t *testing.T) *wire {
 	shell(t, "ip address add 192.0.2.1/24 dev eth0; ip address add 2001:db8::1/64 dev eth0 nodad")
 	shell(t, "ip address add 203.0.113.80/32 dev lo; ip address add 10.96.0.10/32 dev lo")
 
+	shell(t, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv4.conf.all.route_localnet=1")
+	for address, link := range routedAddresses {
+		shell(t, strings.NewReplacer("A", address, "L", link).Replace("ip route add A dev L; ip neighbour add A dev L lladdr 02:00:00:00:00:02"))
+	}
+
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +74,7 @@ func newWire(t *testing.T) *wire {
 
 	// A raw socket gets a packet after the hook input, whether or not a program listens.
 	w := &wire{packets: fd, arrived: make(chan uint16, 1<<16), lastPort: 1024}
-	for _, network := range []string{"ip4:tcp", "ip4:udp", "ip6:tcp", "ip6:udp"} {
+	for _, network := range []string{"ip4:tcp", "ip4:udp", "ip4:112", "ip6:tcp", "ip6:udp", "ip6:112"} {
 		conn, err := net.ListenIP(network, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -76,13 +88,49 @@ func newWire(t *testing.T) *wire {
 				if err != nil {
 					return
 				}
-				if a, _ := netip.AddrFromSlice(from.IP); n >= 2 && !slices.Contains(hostAddresses, a.Unmap()) {
+				if a, _ := netip.AddrFromSlice(from.IP); n >= 2 && !slices.Contains(hostAddresses, a.Unmap()) && !a.IsLoopback() {
 					w.arrived <- binary.BigEndian.Uint16(buffer)
 				}
 			}
 		}()
 	}
+
+	w.watchForwarded(t, unix.ETH_P_IP, 8, 20)
+	w.watchForwarded(t, unix.ETH_P_IPV6, 7, 40)
 	return w
+}
+
+// watchForwarded reports the packets of a family that have lost one hop. The arguments are offsets in a packet.
+func (w *wire) watchForwarded(t *testing.T, kind uint16, hopsAt, portAt int) {
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, int(kind<<8|kind>>8))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// The socket gets only those packets, so that the others cannot fill its buffer.
+	filter := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: uint32(hopsAt)},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: 63, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 200},
+		{Code: unix.BPF_RET | unix.BPF_K},
+	}
+	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+	if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, program); err != nil {
+		t.Fatal(err)
+	}
+
+	file := os.NewFile(uintptr(fd), "forwarded")
+	t.Cleanup(func() { file.Close() })
+
+	go func() {
+		buffer := make([]byte, 200)
+		for {
+			if _, err := file.Read(buffer); err != nil {
+				return
+			}
+			w.arrived <- binary.BigEndian.Uint16(buffer[portAt:])
+		}
+	}()
 }
 
 // passes returns for each packet whether it arrives. Each is followed by one from inside to the same socket, which
@@ -98,7 +146,10 @@ func (w *wire) passes(t interface{ Fatalf(string, ...any) }, packets []access.Pa
 			awaited[port] = true
 		}
 
-		p.Link = "poplin-br0"
+		p.Link = "virbr0"
+		if p.Destination.Addr().IsLoopback() {
+			p.Link = "loopback0"
+		}
 		awaited[w.send(t, p)] = true
 	}
 

@@ -130,6 +130,7 @@ interface ApiExplainedPort {
 
 interface ApiFirewallDenial {
   address: string;
+  link?: string;
   packets: number;
   last: string;
 }
@@ -138,19 +139,23 @@ interface ApiFirewallNodePorts {
   node: string;
   mode: string;
   switchedOff?: string;
+  mismatch?: string;
   inside?: string[];
+  recordedSince?: string;
   ports: ApiFirewallPort[] | null;
 }
 
 interface ApiFirewallPort {
   port: number;
   protocol: string;
+  bridge?: string;
   addresses?: string[];
   program?: string;
   project?: string;
   access: string;
   rules?: ApiFirewallRule[];
   denied?: ApiFirewallDenial[];
+  sessions?: string[];
 }
 
 interface ApiFirewallPorts {

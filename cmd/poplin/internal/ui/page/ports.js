@@ -17,7 +17,7 @@ const modes = new Map([
 const withoutRules = new Map([["local", "this host"], ["unfiltered", "unknown"], ["closed", "nobody"]]);
 
 const insideNote =
-  "Local containers and guests reach every port, and so do the nodes, pods and WireGuard clients that arrive through Poplin's tunnels.";
+  "Local containers, pods and guests also reach every port. Of these, only guests reach a restricted SSH without an entry.";
 
 const recentReport = recent("ports", (report) => report.nodes?.length ?? 1);
 
@@ -59,12 +59,14 @@ export async function showPorts(query) {
 function nodeSection(node, ports) {
   const level = node.switchedOff ? "warning" : node.mode === "enforce" ? "good" : "pending";
   const mode = modes.get(node.mode);
+  const sessions = ports.flatMap((p) => p.sessions ?? []);
   const meaning = node.switchedOff ? ["The firewall is off, because ", code(node.switchedOff), " exists."] : mode && prose(mode);
 
   return section(
     node.node,
     badge(level, `firewall ${node.mode}`),
     meaning && note(meaning),
+    sessions.length > 0 && note(`Still connected to SSH, although no longer allowed: ${sessions.join(", ")}.`),
     ports.length > 0 ? portTable(ports, node.mode === "audit") : note("No port was found."),
   );
 }
@@ -87,7 +89,7 @@ function portTable(ports, isAudit) {
   ]);
 }
 
-const number = (/** @type {ApiFirewallPort} */ p) => `${p.port}/${p.protocol}`;
+const number = (/** @type {ApiFirewallPort} */ p) => (p.port === 0 ? p.protocol : `${p.port}/${p.protocol}`);
 const senders = (/** @type {ApiFirewallPort} */ p) => [...new Set(p.rules?.map((r) => r.from))];
 
 const reason = (/** @type {ApiFirewallRule} */ r) => r.reason + (r.origin?.file ? ` (${place(r.origin)})` : "");

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -146,5 +147,19 @@ func (r Ruleset) OpenPorts(ports []uint16) []uint16 {
 		return !r.Enforces() || slices.ContainsFunc(r.Grants, func(g Grant) bool {
 			return g.IsForAll() && len(g.Links) == 0 && g.Opens(schema.TCP, netip.AddrPortFrom(netip.IPv6Unspecified(), port))
 		})
+	})
+}
+
+// AdmitsLogin reports whether an SSH client of a host can log in again. If its port is not known, any port of the server will do.
+func (r Ruleset) AdmitsLogin(login contract.Client, h contract.Host) bool {
+	ports := []uint16{login.Port}
+	if login.Port == 0 {
+		ports = h.SSHPorts
+	}
+	login.To = lists.First(h.SSHAddresses, func(a netip.Addr) bool { return a.Is4() == login.Address.Is4() })
+
+	return slices.ContainsFunc(ports, func(port uint16) bool {
+		login.Port = port
+		return !r.Drops(PacketOf(login))
 	})
 }

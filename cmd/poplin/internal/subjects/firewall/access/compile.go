@@ -40,7 +40,7 @@ func Compile(c, fallback *schema.Config, h contract.Host) Ruleset {
 	b := builder{host: h, restricted: slices.Concat(common.Restrict, own.Restrict)}
 
 	b.Mode = ModeOf(c, h.Node)
-	b.Inside = slices.Concat([]string{"lo", "poplin*", "pop.*"}, h.Engines, h.Guests)
+	b.Inside = lists.AppendNew([]string{"lo", defaultBridge, schema.DockerNetworkBridge}, slices.Concat(h.Engines, h.Guests)...)
 	b.Engines = h.Engines
 
 	b.addServers()
@@ -48,6 +48,7 @@ func Compile(c, fallback *schema.Config, h contract.Host) Ruleset {
 		if revision != nil {
 			b.addBridges(revision)
 			b.addNodes(revision)
+			b.addPods(revision)
 			b.addCluster(revision)
 			b.addFrontends(revision)
 			b.addEndpoints(revision)
@@ -62,7 +63,10 @@ func Compile(c, fallback *schema.Config, h contract.Host) Ruleset {
 		})
 	}
 
+	b.addSSHExceptions(c)
+
 	b.Nodes = schema.Outermost(b.Nodes)
+	b.finishPods(c)
 	return b.Ruleset
 }
 
@@ -89,14 +93,14 @@ func (b *builder) openUnlessRestricted(g Grant, protocol schema.Protocol, port u
 
 func (b *builder) addServers() {
 	for _, port := range b.host.SSHPorts {
-		b.openUnlessRestricted(Grant{Reason: "SSH", Kind: Server, To: b.host.SSHAddresses}, schema.TCP, port)
+		b.openUnlessRestricted(Grant{Reason: reasonSSH, Kind: Server, To: b.host.SSHAddresses}, schema.TCP, port)
 	}
 	for _, port := range lists.Without(b.host.SourcePorts, b.host.SSHPorts) {
 		b.openUnlessRestricted(Grant{Reason: "the source of the documents", Kind: Server}, schema.TCP, port)
 	}
 }
 
-// addBridges adds the bridges of pods. Other nodes route to them, and NetworkPolicy decides about that.
+// addBridges adds the bridges of pods. PodRules say who may route to them.
 func (b *builder) addBridges(c *schema.Config) {
 	var bridges []string
 	if c.Cluster.DockerHas(c.Cluster.DockerBridge) {
@@ -118,21 +122,21 @@ func (b *builder) addBridges(c *schema.Config) {
 
 // addNodes adds the addresses of nodes and pods.
 func (b *builder) addNodes(c *schema.Config) {
-	b.Nodes = append(b.Nodes, c.Cluster.PodCIDRs...)
+	b.Nodes = append(b.Nodes, c.Cluster.InnerRanges()...)
 	for _, s := range c.Subnets {
 		b.Nodes = append(b.Nodes, s.CIDRs...)
 	}
 
 	for _, n := range c.Nodes {
 		for _, a := range b.addressesOf(c, n) {
-			b.Nodes = append(b.Nodes, netip.PrefixFrom(a, a.BitLen()))
+			b.Nodes = append(b.Nodes, single(a))
 		}
 	}
 
 	if len(c.Nodes) == 0 {
 		for _, addresses := range b.host.Peers {
 			for _, a := range addresses {
-				b.Nodes = append(b.Nodes, netip.PrefixFrom(a, a.BitLen()))
+				b.Nodes = append(b.Nodes, single(a))
 			}
 		}
 	}
@@ -185,6 +189,7 @@ func (b *builder) addCluster(c *schema.Config) {
 	for _, port := range tunnels {
 		b.open(member("the overlay"), schema.UDP, port)
 	}
+	b.open(grant("the sessions through relays", nil), schema.UDP, cluster.Overlay.RelayPort())
 	for _, port := range wireGuard {
 		b.open(Grant{Reason: "WireGuard", Place: cluster.Place, Kind: Cluster, Everybody: true}, schema.UDP, port)
 	}

@@ -95,13 +95,69 @@ func TestWhatIsOpen(t *testing.T) {
 		eth0       198.51.100.1  224.0.0.18:0     vrrp dropped
 		eth0       198.51.100.99 224.0.0.18:0     vrrp passes
 		wg1        198.51.100.1  192.0.2.1:6379   tcp  passes
-		poplin-wg  10.244.2.2    192.0.2.1:6379   tcp  passes
+		poplin-wg  10.244.2.2    192.0.2.1:6379   tcp  dropped
+		poplin-wg  10.244.2.2    192.0.2.1:5432   tcp  passes
+		poplin-br0 10.244.1.2    192.0.2.1:6379   tcp  passes
 		virbr0     192.168.122.2 192.0.2.1:6379   tcp  passes
 		br-lan     192.168.1.2   192.0.2.1:6379   tcp  dropped
 		eth0       198.51.100.1  172.17.0.2:443   tcp  dropped docker0
 		eth0       198.51.100.99 172.17.0.2:443   tcp  passes  docker0
 		eth0       10.244.2.2    10.244.1.130:80  tcp  passes  poplin-docker
 		eth0       198.51.100.1  192.168.1.2:80   tcp  passes  br-lan`)
+}
+
+func TestRestrictedSSHAdmitsPeersButNoPods(t *testing.T) {
+	h := testHost
+	h.PeerSubnets = []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24"), netip.MustParsePrefix("fd00:244:0:2::/64")}
+
+	expect(t, Compile(parse(t, "restrict: [30081]", "restrict: [2222]"), nil, h), `
+		poplin.1      10.244.2.2      10.244.1.1:2222      tcp dropped
+		poplin-relay  fd00:244:0:2::2 [fd00:244::1]:2222   tcp dropped
+		poplin-br0    10.244.1.2      10.244.1.1:2222      tcp dropped
+		poplin-docker 10.244.1.130    192.0.2.1:2222       tcp dropped
+		docker0       172.17.0.2      172.17.0.1:2222      tcp dropped
+		docker0       172.17.0.2      172.17.0.1:6379      tcp passes
+		docker0       172.17.0.2      10.244.2.1:2222      tcp dropped poplin
+		docker0       172.17.0.2      10.244.2.2:2222      tcp passes  poplin
+		virbr0        192.168.122.2   192.0.2.1:2222       tcp passes
+		lo            192.0.2.1       192.0.2.1:2222       tcp passes
+		poplin.1      10.244.2.0      10.244.1.1:2222      tcp passes
+		poplin-wg     fd00:244:0:2::1 [fd00:244::1]:2222   tcp passes
+		poplin.1      10.244.2.0      10.244.1.1:6379      tcp dropped
+		eth0          192.0.2.2       192.0.2.1:2222       tcp dropped`)
+
+	expect(t, Compile(parse(t, "restrict: [30081]", "restrict: [2222]", "ports: [5432]", "ports: [2222]"), nil, h), `
+		poplin.1   10.244.2.2 10.244.1.1:2222 tcp passes
+		poplin-br0 10.244.1.2 10.244.1.1:2222 tcp passes`)
+}
+
+func TestRoutesToPodsAndContainers(t *testing.T) {
+	h := testHost
+	h.Underlay = "eth0"
+	c := parse(t, "runtimePods:", "clientCIDRs: [100.64.0.8/32], runtimePods:",
+		"{from: [198.51.100.99]}", "{ports: [80]}, {ports: [81], links: [tun0]}")
+
+	expect(t, Compile(c, nil, h), `
+		tun0      100.64.0.1   10.244.1.2:80  tcp dropped poplin-br0
+		tun0      100.64.0.1   10.244.2.2:443 tcp dropped poplin.1
+		tun0      100.64.0.1   10.96.0.20:80  tcp dropped eth0
+		tun0      100.64.0.1   10.244.1.2:81  tcp passes  poplin-br0
+		tun0      100.64.0.8   10.96.0.20:80  tcp passes  eth0
+		wg0       100.64.0.1   10.244.1.2:80  tcp passes  poplin-br0
+		eth0      198.51.100.1 10.244.1.2:80  tcp passes  poplin-br0
+		poplin.1  198.51.100.1 10.244.1.2:80  tcp passes  poplin-br0
+		eth0      198.51.100.1 172.17.0.2:80  tcp passes  docker0
+		eth0      198.51.100.1 172.17.0.2:81  tcp dropped docker0
+		eth0      198.51.100.1 172.17.0.2:443 tcp dropped docker0`)
+}
+
+func TestNoEntryOpensLoopbackAddresses(t *testing.T) {
+	expect(t, Compile(parse(t), nil, testHost), `
+		eth0    192.0.2.2     127.0.0.1:5432  tcp dropped
+		eth0    198.51.100.99 127.0.0.53:53   udp dropped
+		eth0    198.51.100.1  127.0.0.1:30080 tcp dropped
+		docker0 172.17.0.2    127.0.0.1:5432  tcp dropped
+		lo      127.0.0.1     127.0.0.1:5432  tcp passes`)
 }
 
 func TestEntryOpensOnlyItsProtocol(t *testing.T) {

@@ -18,13 +18,16 @@ import (
 // Ruleset is the firewall of one host. The state directory has it as JSON, so a change of its fields needs a new version there.
 type Ruleset struct {
 	Mode schema.FirewallMode `json:"mode"`
-	// Inside has the links whose senders reach every port. A name may end with *.
+	// Inside has the links whose senders reach every port, except as Pods.Links says. A name may end with *.
 	Inside []string `json:"inside,omitempty"`
 	// Engines has the bridges whose containers are reached only through published ports.
 	Engines []string `json:"engines,omitempty"`
 	// Nodes has the addresses of nodes and pods.
 	Nodes  []netip.Prefix `json:"nodes,omitempty"`
 	Grants []Grant        `json:"grants,omitempty"`
+
+	// Pods is saved in a file of its own. If it is zero, the rules treat pods as 0.5.0 did.
+	Pods PodRules `json:"-"`
 }
 
 // Grant opens ports to some senders.
@@ -36,7 +39,7 @@ type Grant struct {
 	// User names the Service or the pod of a Frontend.
 	User string `json:"user,omitempty"`
 
-	// Ports is empty for all ports and protocols.
+	// Ports is empty for all ports and protocols. A protocol without ports has the port 0.
 	Ports []schema.Ports `json:"ports,omitempty"`
 	// To limits the grant to some destinations. Such a grant has one port.
 	To []netip.Addr `json:"to,omitempty"`
@@ -59,6 +62,13 @@ const (
 	Cluster  Kind = "cluster"  // the nodes themselves
 )
 
+// The reasons of the grants for SSH.
+const (
+	reasonSSH       = "SSH"
+	reasonPeerSSH   = "SSH between nodes"
+	reasonKeptLogin = "SSH login from before the upgrade"
+)
+
 // Packet is the first packet of a connection.
 type Packet struct {
 	Link                string
@@ -74,6 +84,13 @@ func PacketOf(c contract.Client) Packet {
 	return Packet{Link: c.Link, Protocol: c.Protocol, Source: from, Destination: netip.AddrPortFrom(c.To, c.Port)}
 }
 
+// RoutedPacketOf returns the packet with which a routed client connects again.
+func RoutedPacketOf(c contract.RoutedClient) Packet {
+	p := PacketOf(c.Client)
+	p.Bridge = c.Bridge
+	return p
+}
+
 // Verdict says what a Ruleset does with a packet in the mode enforce.
 type Verdict struct {
 	Passes bool
@@ -86,6 +103,16 @@ const (
 	ICMP   schema.Protocol = 1
 	IGMP   schema.Protocol = 2
 	ICMPv6 schema.Protocol = 58
+)
+
+// AlwaysOpen has the protocols that reach the host without an entry.
+var AlwaysOpen = []schema.Protocol{ICMP, IGMP, ICMPv6}
+
+// Only LoopbackLinks reach LoopbackRange, whatever the entries say. Docker before 28 translates a port that is published on
+// 127.0.0.1 also for a neighbour who routes that address to the host. WSL sends its own packets through loopback0.
+var (
+	LoopbackRange = netip.MustParsePrefix("127.0.0.0/8")
+	LoopbackLinks = []string{"lo", "loopback0"}
 )
 
 // Exemption describes UDP packets that always pass, because the host needs them to join its network.
@@ -120,31 +147,61 @@ func (r Ruleset) Drops(p Packet) bool { return r.Enforces() && !r.Check(p).Passe
 
 // Check returns the verdict on a packet.
 func (r Ruleset) Check(p Packet) Verdict {
-	isForHost := p.Bridge == ""
+	switch {
+	case p.Bridge == "":
+		return r.checkHost(p)
+	case r.Pods.Contains(p.Destination.Addr()):
+		return r.checkPod(p)
+	case !slices.Contains(r.Engines, p.Bridge):
+		return Verdict{Passes: true}
+	case matchesLink(r.Inside, p.Link) || matchesLink(Tunnels, p.Link):
+		return passesByLink(p)
+	}
+	return r.checkGrants(p, ReachesContainers)
+}
+
+func passesByLink(p Packet) Verdict {
+	return Verdict{Passes: true, Rule: "the link " + p.Link + " is inside the host or the cluster"}
+}
+
+// checkHost returns the verdict on a packet for a port of the host.
+func (r Ruleset) checkHost(p Packet) Verdict {
+	isFor := func(g Grant) bool { return g.Opens(p.Protocol, p.Destination) }
 
 	switch {
-	case !isForHost && !slices.Contains(r.Engines, p.Bridge):
-		return Verdict{Passes: true}
+	case LoopbackRange.Contains(p.Destination.Addr()):
+		if !slices.Contains(LoopbackLinks, p.Link) {
+			return Verdict{}
+		}
+		return passesByLink(p)
+	case slices.Contains(r.Pods.Links, p.Link) && slices.ContainsFunc(r.RestrictedSSH(), isFor):
 	case matchesLink(r.Inside, p.Link):
-		return Verdict{Passes: true, Rule: "the link " + p.Link + " is inside the host or the cluster"}
-	case isForHost && slices.Contains([]schema.Protocol{ICMP, IGMP, ICMPv6}, p.Protocol):
+		return passesByLink(p)
+	case slices.Contains(AlwaysOpen, p.Protocol):
 		return Verdict{Passes: true, Rule: "ICMP always passes"}
 	}
 
 	for _, e := range Exemptions {
-		if isForHost && e.matches(p) {
+		if e.matches(p) {
 			return Verdict{Passes: true, Rule: e.Name + " always passes"}
 		}
 	}
+	return r.checkGrants(p, ReachesHost)
+}
 
+// checkGrants returns the verdict of the grants that reach at least as far as the destination of a packet.
+func (r Ruleset) checkGrants(p Packet, needed Reach) Verdict {
 	for _, g := range r.Grants {
-		// The ports of a grant are those of the host, and not those of a container.
-		isOpen := len(g.Ports) == 0 || (isForHost && g.Opens(p.Protocol, p.Destination))
-		if isOpen && r.admits(g, p) {
+		if g.Reach() >= needed && g.Opens(p.Protocol, p.Destination) && r.admits(g, p) {
 			return Verdict{Passes: true, Rule: g.String()}
 		}
 	}
 	return Verdict{}
+}
+
+// RestrictedSSH returns the grants that mark the restricted ports of the SSH server.
+func (r Ruleset) RestrictedSSH() []Grant {
+	return lists.Filter(r.Grants, func(g Grant) bool { return g.Reason == reasonSSH && g.IsForNobody() })
 }
 
 // Restricts reports whether packets to a destination are checked like those for the host, even if the address is only routed to it.
@@ -198,6 +255,9 @@ func (g Grant) Who() string {
 	}
 	if g.Everybody {
 		names = []string{"everybody"}
+	}
+	if g.Reason == reasonPeerSSH {
+		names = []string{"peers through the tunnel"}
 	}
 
 	who := strings.Join(text.Shorten(names, maxNamedSenders), ", ")

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -93,4 +94,29 @@ func WatchBridges(ctx context.Context, changed func()) error {
 		}
 	}
 	return errors.New("events of links: the subscription has ended")
+}
+
+// Network is a range of addresses on a bridge.
+type Network struct {
+	Prefix netip.Prefix
+	Bridge string
+}
+
+// Networks returns the ranges that the host routes to some bridges. It skips a bridge that has gone.
+func Networks(bridges []string) []Network {
+	var out []Network
+	for _, name := range bridges {
+		link, err := netlink.LinkByName(name)
+		if err != nil {
+			continue
+		}
+
+		routes, _ := netlink.RouteList(link, netlink.FAMILY_ALL)
+		for _, r := range routes {
+			if p, err := netip.ParsePrefix(r.Dst.String()); err == nil && p.Addr().IsGlobalUnicast() {
+				out = append(out, Network{p, name})
+			}
+		}
+	}
+	return out
 }

@@ -120,8 +120,10 @@ func acceptedClients(log string) []netip.Addr {
 }
 
 // Incoming returns the connections that others have made to the addresses of this host, including those to published ports.
+// It adds those that the host forwards to a destination which isChecked selects.
+//
 // It also reads the sockets, because conntrack lacks a connection that began while no rule needed it, or has it the wrong way round.
-func Incoming(ctx context.Context, h contract.Host) ([]nft.Connection, error) {
+func Incoming(ctx context.Context, h contract.Host, isChecked func(nft.Connection) bool) ([]nft.Connection, error) {
 	isLocal := func(a netip.Addr) bool {
 		_, found := slices.BinarySearchFunc(h.Addresses, a, netip.Addr.Compare)
 		return found || a.IsLoopback()
@@ -157,7 +159,7 @@ func Incoming(ctx context.Context, h contract.Host) ([]nft.Connection, error) {
 		}
 
 		delete(found, ends{c.Protocol, c.From, c.Endpoint}) // behind a translation, the socket has a port that nobody has dialled
-		if isLocal(c.To.Addr()) && !isLocal(c.From.Addr()) {
+		if !isLocal(c.From.Addr()) && (isLocal(c.To.Addr()) || isChecked(c)) {
 			found[ends{c.Protocol, c.From, c.To}] = c
 		}
 	})

@@ -116,8 +116,31 @@ func (s Step) changes() []effect {
 	for _, g := range s.closed() {
 		out = append(out, effect{contract.Outage, s.describeClosed(g)})
 	}
+	return append(out, s.routedChanges()...)
+}
+
+// routedChanges lists the entries that change nothing for the host's ports, but do for clients with a route to a container or a pod.
+func (s Step) routedChanges() []effect {
+	var out []effect
+	add := func(format string, r, other access.Ruleset) {
+		listed := lists.Map(r.Beyond(other), access.Grant.String)
+
+		for _, reach := range []access.Reach{access.ReachesContainers, access.ReachesPods} {
+			for _, g := range r.Reaching(reach).Beyond(other.Reaching(reach)) {
+				if !slices.Contains(listed, g.String()) {
+					listed = append(listed, g.String())
+					out = append(out, effect{contract.Other, fmt.Sprintf(format, g.Who(), g.What(), routedNames[reach])})
+				}
+			}
+		}
+	}
+
+	add("it lets %s route to %s of %s", s.After, s.Before)
+	add("it no longer lets %s route to %s of %s", s.Before, s.After)
 	return out
 }
+
+var routedNames = map[access.Reach]string{access.ReachesContainers: "containers", access.ReachesPods: "pods"}
 
 // closed leaves out the ports of Services and pods that go away, which the plan has already.
 func (s Step) closed() []access.Grant {

@@ -74,22 +74,14 @@ func (s Step) Denies(c contract.Client) bool {
 
 func (s Step) checkLogins(h contract.Host) (reasons []string) {
 	for _, login := range h.Logins {
-		ports := []uint16{login.Port}
-		if login.Port == 0 {
-			ports = h.SSHPorts
-		}
-		login.To = lists.First(h.SSHAddresses, func(a netip.Addr) bool { return a.Is4() == login.Address.Is4() })
+		if s.Before.AdmitsLogin(login, h) && !s.After.AdmitsLogin(login, h) {
+			port := login.Port
+			if port == 0 {
+				port = h.SSHPorts[0]
+			}
 
-		reaches := func(r access.Ruleset) bool {
-			return slices.ContainsFunc(ports, func(port uint16) bool {
-				login.Port = port
-				return !r.Drops(access.PacketOf(login))
-			})
-		}
-
-		if reaches(s.Before) && !reaches(s.After) {
 			reasons = lists.AppendNew(reasons, fmt.Sprintf("its firewall would lock out the SSH client %s "+
-				"(add {ports: [%d], from: [%s]} to spec.firewall.allow)", login.Address, ports[0], access.Quoted(login.Address)))
+				"(add {ports: [%d], from: [%s]} to spec.firewall.allow)", login.Address, port, access.Quoted(login.Address)))
 		}
 	}
 

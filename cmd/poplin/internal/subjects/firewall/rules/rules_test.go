@@ -155,6 +155,8 @@ func TestEffects(t *testing.T) {
 		}},
 		{allow("{ports: [80-81], from: [192.0.2.0/24]}"), allow("{ports: [80], from: [192.0.2.0/24]}, " +
 			"{ports: [81], from: [192.0.2.0/25]}, {ports: [81], from: [192.0.2.128/25]}"), nil},
+		{enforce, allow("{ports: [22]}"), []string{"info: all nodes: it lets everybody route to 22/tcp of containers"}},
+		{enforce, allow("{protocols: [vrrp], from: [nodes]}"), []string{"warning: all nodes: it opens vrrp to nodes: allow (all.yaml:2)"}},
 		{"mode: audit", "mode: audit, allow: [{links: [wg0]}]", []string{
 			"info: all nodes: once enforced, it opens all ports to everybody on wg0: allow (all.yaml:2)",
 		}},

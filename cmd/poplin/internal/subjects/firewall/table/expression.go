@@ -62,6 +62,23 @@ func goTo(chain string) ruleset.Rule { return verdict(expr.VerdictGoto, chain) }
 
 func equals(f field, data []byte) ruleset.Rule { return ruleset.Compare(expr.CmpOpEq, f.value, data) }
 
+func portIs(protocol schema.Protocol, port uint16) ruleset.Rule {
+	return ruleset.Join(equals(protocolField, protocolBytes(protocol)), equals(portField, portBytes(port)))
+}
+
+func protocolIsNot(protocols ...schema.Protocol) ruleset.Rule {
+	var out ruleset.Rule
+	for _, p := range protocols {
+		out = ruleset.Join(out, ruleset.Compare(expr.CmpOpNeq, protocolField.value, protocolBytes(p)))
+	}
+	return out
+}
+
+// portProtocols are those for which schema.Protocol.HasPorts is true, the most frequent first.
+var portProtocols = []schema.Protocol{schema.TCP, schema.UDP, schema.SCTP}
+
+func lacksPorts() ruleset.Rule { return protocolIsNot(portProtocols...) }
+
 func familyIs(f schema.Family) ruleset.Rule {
 	return ruleset.Compare(expr.CmpOpEq, ruleset.Meta(expr.MetaKeyNFPROTO), []byte{byte(ruleset.KernelFamily(f))})
 }
@@ -93,12 +110,39 @@ func destinationIsLocal(op expr.CmpOp) ruleset.Rule {
 
 // stateIn matches packets in one of some states of conntrack.
 func stateIn(states uint32) ruleset.Rule {
-	zeros := make([]byte, 4)
-	mask := binary.NativeEndian.AppendUint32(nil, states)
+	return masked(conntrack(expr.CtKeySTATE), binary.NativeEndian.AppendUint32(nil, states), expr.CmpOpNeq, make([]byte, 4))
+}
+
+// isOriginal matches the packets of the side that has begun a connection.
+func isOriginal() ruleset.Rule {
+	return ruleset.Compare(expr.CmpOpEq, conntrack(expr.CtKeyDIRECTION), []byte{0})
+}
+
+// isNotExpected matches the connections that no helper of conntrack has announced, as it does for the GRE of PPTP.
+func isNotExpected() ruleset.Rule {
+	const ipsExpected = 1
+	return masked(conntrack(expr.CtKeySTATUS), binary.NativeEndian.AppendUint32(nil, ipsExpected), expr.CmpOpEq, make([]byte, 4))
+}
+
+// acceptsConnection matches the packet with which a TCP server agrees to a connection.
+func acceptsConnection() ruleset.Rule {
+	const flagsOffset, synAck = 13, 0x12
+	flags := ruleset.Payload(expr.PayloadBaseTransportHeader, flagsOffset, 1)
+
+	return ruleset.Join(equals(protocolField, protocolBytes(schema.TCP)), masked(flags, []byte{synAck}, expr.CmpOpEq, []byte{synAck}))
+}
+
+func conntrack(key expr.CtKey) ruleset.Value {
+	return ruleset.Value{Words: 1, Load: func(r uint32) expr.Any { return &expr.Ct{Key: key, Register: r} }}
+}
+
+// masked compares some bits of a value.
+func masked(v ruleset.Value, mask []byte, op expr.CmpOp, data []byte) ruleset.Rule {
+	size := uint32(len(mask))
 
 	return ruleset.Rule{
-		&expr.Ct{Key: expr.CtKeySTATE, Register: unix.NFT_REG_1},
-		&expr.Bitwise{SourceRegister: unix.NFT_REG_1, DestRegister: unix.NFT_REG_1, Len: 4, Mask: mask, Xor: zeros},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: unix.NFT_REG_1, Data: zeros},
+		v.Load(unix.NFT_REG_1),
+		&expr.Bitwise{SourceRegister: unix.NFT_REG_1, DestRegister: unix.NFT_REG_1, Len: size, Mask: mask, Xor: make([]byte, size)},
+		&expr.Cmp{Op: op, Register: unix.NFT_REG_1, Data: data},
 	}
 }

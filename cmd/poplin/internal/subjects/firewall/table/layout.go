@@ -2,6 +2,7 @@ package table
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/google/nftables"
@@ -13,21 +14,47 @@ import (
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
+// The base chains, and those that sort their packets by destination.
 const (
-	chainPrerouting = "prerouting"
-	chainInput      = "input"
-	chainForward    = "forward"
-	chainCut        = "cut"   // checks the connections of a gap again; it is empty until there is one
-	chainKnown      = "known" // accepts the senders that reach every port
-	chainCheck      = "check" // decides on a packet for the host
-	chainDeny       = "deny"
+	chainPrerouting  = "prerouting"
+	chainInput       = "input"
+	chainForward     = "forward"
+	chainPostrouting = "postrouting"
+
+	chainArrived   = "arrived"   // a packet before any translation
+	chainForwarded = "forwarded" // a packet that is routed without one
+	// These two check cut connections again. They are empty until there is one.
+	chainCut          = "cut"
+	chainCutForwarded = "cut-forwarded"
 )
+
+// The chains that decide on a packet, like access.Ruleset.Check.
+const (
+	chainCheck      = "check" // for the host
+	chainGranted    = "granted"
+	chainContainers = "containers"
+	chainPods       = "pods"
+
+	chainInside     = "inside"
+	chainTunnels    = "tunnels"
+	chainDeny       = "deny"
+	chainDenyRouted = "deny-routed"
+)
+
+// grantChains has the chain for the grants of each reach. Each also tries the chain after it.
+var grantChains = []string{
+	access.ReachesHost:       "grants-host",
+	access.ReachesContainers: "grants-containers",
+	access.ReachesPods:       "grants-pods",
+}
 
 const (
 	// beforeTranslation is after conntrack, and before the destination NAT of Poplin, Docker and podman.
 	beforeTranslation = -105
 	// afterFilters is after the chains of other firewalls, so that their drops are no denials.
 	afterFilters = 9
+	// afterTranslation is where a reply has the addresses and the port again that its client has dialled.
+	afterTranslation = 105
 )
 
 // chain is a chain with its rules. hook is nil unless it is a base chain.
@@ -58,56 +85,44 @@ type layout struct {
 // layoutOf returns the table for some rules. hasCuts says that the sets of cut connections are in use.
 func layoutOf(r access.Ruleset, listening []schema.Ports, hasCuts bool) layout {
 	var l layout
-	known := l.insideRules(r)
-	check := append([]ruleset.Rule{jump(chainKnown)}, exemptionRules()...)
+	l.addChain(chainInside, l.linkRules("inside", r.Inside)...)
+	l.addChain(chainTunnels, l.linkRules("tunnels", access.Tunnels)...)
 
-	for i, c := range classesOf(r) {
-		suffix := ""
-		if c.scope != (scope{}) {
-			suffix = fmt.Sprintf("-%d", i)
-		}
-
-		known = append(known, l.acceptRules(c.scope, c.sourceSets(suffix)...)...)
-		check = append(check, l.acceptRules(c.scope, c.portSets(suffix)...)...)
-	}
-
-	open := lists.Filter(r.Grants, func(g access.Grant) bool { return g.Everybody })
-	for _, f := range schema.Families() {
-		check = append(check, l.acceptRules(scope{}, addressSet("addresses", f, open))...)
-	}
-
-	l.chains = []chain{
-		{name: chainKnown, rules: known},
-		{name: chainDeny, rules: l.denyRules(r, listening)},
-		{name: chainCheck, rules: append(check, goTo(chainDeny))},
-		{name: chainCut, rules: l.cutRules(hasCuts)},
-	}
+	l.addGrants(r)
+	l.addHostChains(r)
+	l.addRoutedChains(r)
+	l.addDenyChains(r, listening)
+	l.addCutChains(hasCuts)
 	l.addBaseChains(r)
 	return l
+}
+
+func (l *layout) addChain(name string, rules ...ruleset.Rule) {
+	l.chains = append(l.chains, chain{name: name, rules: rules})
+}
+
+// use adds a set, and returns the match for its elements.
+func (l *layout) use(s set) ruleset.Rule {
+	l.sets = append(l.sets, s)
+	return s.has()
 }
 
 // addBaseChains adds the three places at which a new connection is checked. An input chain alone would miss published
 // ports, which are translated and forwarded. After the translation, a chain would see the ports of containers.
 func (l *layout) addBaseChains(r access.Ruleset) {
-	engines := linkSet("engines", outLinkField, r.Engines)
-	l.sets = append(l.sets, engines)
-
 	acceptKnown := ruleset.Join(stateIn(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept())
 	acceptTranslated := ruleset.Join(ruleset.Translated(), accept())
 
-	prerouting := []ruleset.Rule{jump(chainCut), acceptKnown, ruleset.Join(destinationIsLocal(expr.CmpOpEq), goTo(chainCheck))}
-
-	// An external IP need not be an address of the host.
-	closed := lists.Filter(r.Grants, access.Grant.IsForNobody)
-	for _, f := range schema.Families() {
-		if s := addressSet("restricted", f, closed); len(s.elements) > 0 {
-			l.sets = append(l.sets, s)
-			prerouting = append(prerouting, ruleset.Join(s.has(), goTo(chainCheck)))
-		}
-	}
+	// Without ports there are no single connections to cut. So each packet of the side that began is checked.
+	portless := ruleset.Join(lacksPorts(), protocolIsNot(access.AlwaysOpen...), isOriginal(), isNotExpected())
 
 	l.chains = append(l.chains,
-		chain{chainPrerouting, nftables.ChainHookPrerouting, beforeTranslation, prerouting},
+		chain{chainPrerouting, nftables.ChainHookPrerouting, beforeTranslation, []ruleset.Rule{
+			jump(chainCut),
+			ruleset.Join(portless, goTo(chainArrived)),
+			acceptKnown,
+			goTo(chainArrived),
+		}},
 		// Broadcast, multicast and anycast are checked only here, or the guests of a bridge would lose theirs.
 		chain{chainInput, nftables.ChainHookInput, afterFilters, []ruleset.Rule{
 			acceptKnown,
@@ -116,18 +131,102 @@ func (l *layout) addBaseChains(r access.Ruleset) {
 		}},
 		// A neighbour with a route to a container would get around the published ports.
 		chain{chainForward, nftables.ChainHookForward, afterFilters, []ruleset.Rule{
-			acceptKnown,
 			acceptTranslated,
-			ruleset.Join(engines.has(), jump(chainKnown)),
-			ruleset.Join(engines.has(), goTo(chainDeny)),
-		}})
+			jump(chainCutForwarded),
+			ruleset.Join(portless, goTo(chainForwarded)),
+			acceptKnown,
+			goTo(chainForwarded),
+		}},
+		chain{chainPostrouting, nftables.ChainHookPostrouting, afterTranslation, answerRules(r)})
 }
 
-// insideRules accept by the names of links, because an index cannot be loaded before its link exists.
-func (l *layout) insideRules(r access.Ruleset) []ruleset.Rule {
-	patterns := lists.Filter(r.Inside, func(link string) bool { return strings.HasSuffix(link, "*") })
+// addGrants adds the chains that accept what the grants open.
+func (l *layout) addGrants(r access.Ruleset) {
+	rules := make([][]ruleset.Rule, len(grantChains))
 
-	out := l.acceptRules(scope{}, linkSet("inside", inLinkField, lists.Without(r.Inside, patterns)))
+	for i, c := range classesOf(r) {
+		suffix := fmt.Sprintf("-%d", i)
+		rules[c.reach] = append(rules[c.reach], l.acceptRules(c.scope, append(c.sourceSets(suffix), c.portSets(suffix)...)...)...)
+	}
+
+	open := lists.Filter(r.Grants, func(g access.Grant) bool { return g.Everybody })
+	for _, f := range schema.Families() {
+		rules[access.ReachesHost] = append(rules[access.ReachesHost], l.acceptRules(scope{}, addressSet("addresses", f, open))...)
+	}
+
+	for i, name := range grantChains {
+		if i+1 < len(grantChains) {
+			rules[i] = append(rules[i], jump(grantChains[i+1]))
+		}
+		l.addChain(name, rules[i]...)
+	}
+}
+
+// addHostChains adds the chains that decide on a packet for the host.
+func (l *layout) addHostChains(r access.Ruleset) {
+	check := []ruleset.Rule{
+		ruleset.Join(l.use(linkSet("loopbacks", inLinkField, access.LoopbackLinks)), destinationIn(access.LoopbackRange), accept()),
+		ruleset.Join(destinationIn(access.LoopbackRange), goTo(chainDeny)),
+	}
+
+	fromPod := l.use(linkSet("pod-links", inLinkField, r.Pods.Links))
+	for _, g := range r.RestrictedSSH() {
+		toSSH := ruleset.Join(portIs(schema.TCP, g.Ports[0].First), fromPod)
+		if len(g.To) == 0 {
+			check = append(check, ruleset.Join(toSSH, goTo(chainGranted)))
+		}
+		for _, a := range g.To {
+			check = append(check, ruleset.Join(toSSH, scope{to: a}.matches(), goTo(chainGranted)))
+		}
+	}
+
+	l.addChain(chainCheck, slices.Concat(check, []ruleset.Rule{jump(chainInside)}, exemptionRules(), []ruleset.Rule{goTo(chainGranted)})...)
+	l.addChain(chainGranted, jump(grantChains[access.ReachesHost]), goTo(chainDeny))
+}
+
+// addRoutedChains adds the chains that sort packets by their destination, and those that decide for containers and pods.
+func (l *layout) addRoutedChains(r access.Ruleset) {
+	arrived := []ruleset.Rule{ruleset.Join(destinationIsLocal(expr.CmpOpEq), goTo(chainCheck))}
+	closed := lists.Filter(r.Grants, access.Grant.IsForNobody)
+	var pods, clients []ruleset.Rule
+
+	for _, f := range schema.Families() {
+		// An external IP need not be an address of the host.
+		if s := addressSet("restricted", f, closed); len(s.elements) > 0 {
+			arrived = append(arrived, ruleset.Join(l.use(s), goTo(chainCheck)))
+		}
+		// Pods are checked before the translation, too, because that hides cluster IPs.
+		if s := rangeSet("pods", f, destinationField(f), r.Pods.Ranges); len(s.elements) > 0 {
+			arrived = append(arrived, ruleset.Join(l.use(s), goTo(chainPods)))
+		}
+		clients = append(clients, l.acceptRules(scope{}, rangeSet("pod-clients", f, sourceField(f), r.Pods.Clients))...)
+	}
+
+	fromEngine := l.use(linkSet("from-engines", inLinkField, r.Engines))
+	for _, f := range schema.Families() {
+		if s := peerSSHSet(f, r.Pods); len(s.elements) > 0 {
+			toSSH := ruleset.Join(fromEngine, l.use(s))
+			pods = append(pods, ruleset.Join(toSSH, jump(grantChains[access.ReachesPods])), ruleset.Join(toSSH, goTo(chainDenyRouted)))
+		}
+	}
+
+	pods = append(pods, jump(chainInside), jump(chainTunnels))
+	if r.Pods.Underlay != "" {
+		pods = append(pods, ruleset.Join(linkIs(r.Pods.Underlay), accept()))
+	}
+
+	l.addChain(chainPods, append(slices.Concat(pods, clients), jump(grantChains[access.ReachesPods]), goTo(chainDenyRouted))...)
+	l.addChain(chainContainers, jump(chainInside), jump(chainTunnels), jump(grantChains[access.ReachesContainers]), goTo(chainDenyRouted))
+
+	l.addChain(chainArrived, append(arrived, accept())...)
+	l.addChain(chainForwarded, ruleset.Join(l.use(linkSet("engines", outLinkField, r.Engines)), goTo(chainContainers)), accept())
+}
+
+// linkRules accept by the names of links, because an index cannot be loaded before its link exists.
+func (l *layout) linkRules(name string, links []string) []ruleset.Rule {
+	patterns := lists.Filter(links, func(link string) bool { return strings.HasSuffix(link, "*") })
+
+	out := l.acceptRules(scope{}, linkSet(name, inLinkField, lists.Without(links, patterns)))
 	for _, pattern := range patterns {
 		out = append(out, ruleset.Join(linkIs(pattern), accept()))
 	}
@@ -139,8 +238,7 @@ func (l *layout) acceptRules(limit scope, sets ...set) []ruleset.Rule {
 	var out []ruleset.Rule
 	for _, s := range sets {
 		if len(s.elements) > 0 {
-			l.sets = append(l.sets, s)
-			out = append(out, ruleset.Join(limit.matches(), s.has(), accept()))
+			out = append(out, ruleset.Join(limit.matches(), l.use(s), accept()))
 		}
 	}
 	return out
@@ -148,12 +246,12 @@ func (l *layout) acceptRules(limit scope, sets ...set) []ruleset.Rule {
 
 func exemptionRules() []ruleset.Rule {
 	var out []ruleset.Rule
-	for _, protocol := range []schema.Protocol{access.ICMP, access.IGMP, access.ICMPv6} {
+	for _, protocol := range access.AlwaysOpen {
 		out = append(out, ruleset.Join(equals(protocolField, protocolBytes(protocol)), accept()))
 	}
 
 	for _, e := range access.Exemptions {
-		rule := ruleset.Join(equals(protocolField, protocolBytes(schema.UDP)), equals(portField, portBytes(e.Port)))
+		rule := portIs(schema.UDP, e.Port)
 		if e.SourcePort != 0 {
 			rule = ruleset.Join(rule, equals(sourcePortField, portBytes(e.SourcePort)))
 		}
@@ -162,35 +260,20 @@ func exemptionRules() []ruleset.Rule {
 	return out
 }
 
-func (l *layout) denyRules(r access.Ruleset, listening []schema.Ports) []ruleset.Rule {
-	ports := listeningSet(listening)
-	l.sets = append(l.sets, ports)
-
-	var out []ruleset.Rule
-	for _, f := range schema.Families() {
-		denied := deniedSet(f)
-		l.sets = append(l.sets, denied)
-		out = append(out, ruleset.Join(stateIn(expr.CtStateBitNEW|expr.CtStateBitUNTRACKED), ports.has(), denied.update()))
-	}
-
-	last := ruleset.Rule{&expr.Counter{}}
-	if r.Enforces() {
-		last = ruleset.Join(last, verdict(expr.VerdictDrop, ""))
-	}
-	return append(out, last)
-}
-
-// cutRules check each packet of a cut connection like a first one. Deleting its entry in conntrack would not do:
-// if the server sends first, the connection comes back as an outgoing one.
-func (l *layout) cutRules(hasCuts bool) []ruleset.Rule {
-	var out []ruleset.Rule
+// addCutChains adds the chains that check each packet of a cut connection like a first one. Deleting its entry in conntrack
+// would not do: if the server sends first, the connection comes back as an outgoing one.
+func (l *layout) addCutChains(hasCuts bool) {
+	var arrived, forwarded []ruleset.Rule
 	for _, f := range schema.Families() {
 		cut := cutSet(f)
 		l.sets = append(l.sets, cut)
 
 		if hasCuts {
-			out = append(out, ruleset.Join(cut.has(), cut.update(), goTo(chainCheck)))
+			arrived = append(arrived, ruleset.Join(cut.has(), cut.update(), goTo(chainArrived)))
+			forwarded = append(forwarded, ruleset.Join(cut.has(), goTo(chainForwarded)))
 		}
 	}
-	return out
+
+	l.addChain(chainCut, arrived...)
+	l.addChain(chainCutForwarded, forwarded...)
 }

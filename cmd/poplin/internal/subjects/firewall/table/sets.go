@@ -21,10 +21,6 @@ import (
 )
 
 const (
-	// A denied client is kept for a day after its last packet, so that an audit sees nightly jobs.
-	deniedTimeout = 24 * time.Hour
-	deniedSize    = 16384
-
 	// A cut connection is kept for as long as conntrack keeps an idle one by default.
 	cutTimeout = 5 * 24 * time.Hour
 	cutSize    = 262144
@@ -75,6 +71,11 @@ func (s set) has() ruleset.Rule {
 	return append(s.load(), &expr.Lookup{SourceRegister: unix.NFT_REG_1, SetName: s.name})
 }
 
+// lacks matches the packets that are not in the set.
+func (s set) lacks() ruleset.Rule {
+	return append(s.load(), &expr.Lookup{SourceRegister: unix.NFT_REG_1, SetName: s.name, Invert: true})
+}
+
 // update adds a packet to the set, or renews its timeout.
 func (s set) update() ruleset.Rule {
 	return append(s.load(), &expr.Dynset{SrcRegKey: unix.NFT_REG_1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE})
@@ -82,23 +83,9 @@ func (s set) update() ruleset.Rule {
 
 func nameIn(name string, f schema.Family) string { return fmt.Sprintf("%s%d", name, uint8(f)) }
 
-func deniedSet(f schema.Family) set {
-	fields := []field{sourceField(f), destinationField(f), protocolField, portField}
-	return set{name: nameIn("denied", f), fields: fields, family: f, timeout: deniedTimeout, size: deniedSize}
-}
-
 func cutSet(f schema.Family) set {
 	fields := []field{sourceField(f), sourcePortField, protocolField, portField}
 	return set{name: nameIn("cut", f), fields: fields, family: f, timeout: cutTimeout, size: cutSize}
-}
-
-// listeningSet has the ports whose denied clients are recorded. With all ports, one scan would hide the real clients.
-func listeningSet(ports []schema.Ports) set {
-	s := set{name: "listening", fields: []field{protocolField, portField}}
-	for _, p := range ports {
-		s.elements = append(s.elements, nftables.SetElement{Key: key(protocolBytes(p.Protocol), portBytes(p.First))})
-	}
-	return s
 }
 
 func linkSet(name string, f field, links []string) set {
@@ -124,10 +111,30 @@ func addressSet(name string, f schema.Family, grants []access.Grant) set {
 	return s
 }
 
-// scope is what the grants of a class have in common besides their sets. A field is zero if they are not limited by it.
+// peerSSHSet has the ports of other hosts that the containers of engines do not reach.
+func peerSSHSet(f schema.Family, pods access.PodRules) set {
+	return addressSet("peer-ssh", f, lists.Map(pods.PeerSSH, func(port uint16) access.Grant {
+		return access.Grant{Ports: []schema.Ports{access.Port(schema.TCP, port)}, To: pods.Peers}
+	}))
+}
+
+// rangeSet has those of some prefixes that are of one family.
+func rangeSet(name string, f schema.Family, address field, prefixes []netip.Prefix) set {
+	prefixes = lists.Filter(prefixes, func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) == f })
+
+	// The protocol makes the key a concatenation, like that of the other sets with ranges.
+	s := set{name: nameIn(name, f), fields: []field{address, protocolField}, family: f, hasRanges: true}
+	for _, r := range merge(lists.Map(prefixes, schema.RangeOf)) {
+		s.addRanges(addressSpan(r), span{protocolBytes(0), protocolBytes(math.MaxUint8)})
+	}
+	return s
+}
+
+// scope is what the grants of a class have in common besides their sets. link and to are zero if they are not limited by them.
 type scope struct {
-	link string
-	to   netip.Addr
+	reach access.Reach
+	link  string
+	to    netip.Addr
 }
 
 // matches returns the start of the rules for a scope.
@@ -143,19 +150,19 @@ func (s scope) matches() ruleset.Rule {
 // It has four kinds of them. In a single set, each open port would cut up every range of senders.
 type class struct {
 	scope
-	open    []box                                // for everybody
-	sources map[schema.Family][]schema.AddrRange // for all ports
-	whole   map[schema.Family][]box              // for protocols without ports
+	open    []box                   // for everybody
+	sources []netip.Prefix          // for all ports
+	whole   map[schema.Family][]box // for protocols without ports
 	allowed map[schema.Family][]box
 }
 
-// classesOf sorts grants by their scopes. The class without limits comes first.
+// classesOf sorts grants by their scopes. The classes without limits come first.
 func classesOf(r access.Ruleset) []*class {
 	classes := map[scope]*class{}
 	for _, g := range r.Grants {
 		for _, s := range scopesOf(g) {
 			if classes[s] == nil {
-				classes[s] = &class{scope: s, sources: map[schema.Family][]schema.AddrRange{}}
+				classes[s] = &class{scope: s}
 				classes[s].whole = map[schema.Family][]box{}
 				classes[s].allowed = map[schema.Family][]box{}
 			}
@@ -163,7 +170,9 @@ func classesOf(r access.Ruleset) []*class {
 		}
 	}
 
-	return slices.SortedFunc(maps.Values(classes), func(a, b *class) int { return cmp.Or(cmp.Compare(a.link, b.link), a.to.Compare(b.to)) })
+	return slices.SortedFunc(maps.Values(classes), func(a, b *class) int {
+		return cmp.Or(cmp.Compare(a.link, b.link), a.to.Compare(b.to), cmp.Compare(a.reach, b.reach))
+	})
 }
 
 // scopesOf returns none for the addresses of Services, which are too many for a rule each; see addressSet.
@@ -174,9 +183,9 @@ func scopesOf(g access.Grant) []scope {
 	case len(g.To) > 0:
 		return lists.Map(g.To, func(a netip.Addr) scope { return scope{to: a} })
 	case len(g.Links) > 0:
-		return lists.Map(g.Links, func(link string) scope { return scope{link: link} })
+		return lists.Map(g.Links, func(link string) scope { return scope{reach: g.Reach(), link: link} })
 	}
-	return []scope{{}}
+	return []scope{{reach: g.Reach()}}
 }
 
 func (c *class) add(g access.Grant, senders []netip.Prefix) {
@@ -189,7 +198,7 @@ func (c *class) add(g access.Grant, senders []netip.Prefix) {
 	for _, prefix := range senders {
 		f, addresses := schema.FamilyOf(prefix.Addr()), schema.RangeOf(prefix)
 		if len(g.Ports) == 0 {
-			c.sources[f] = append(c.sources[f], addresses)
+			c.sources = append(c.sources, prefix)
 		}
 
 		for _, ports := range g.Ports {
@@ -247,17 +256,13 @@ func (c *class) portSets(suffix string) []set {
 // fewBoxes is how many boxes may share their ports without being worth the lookup in a second set.
 const fewBoxes = 16
 
-// sourceSets returns the sets of the grants for all ports. The protocol makes their keys concatenations like the others.
+// sourceSets returns the sets of the grants for all ports.
 func (c *class) sourceSets(suffix string) []set {
-	var out []set
-	for _, f := range schema.Families() {
-		s := set{name: nameIn("sources", f) + suffix, fields: []field{sourceField(f), protocolField}, family: f, hasRanges: true}
-		for _, r := range merge(c.sources[f]) {
-			s.addRanges(addressSpan(r), span{protocolBytes(0), protocolBytes(math.MaxUint8)})
-		}
-		out = append(out, s)
-	}
-	return out
+	return lists.Map(schema.Families(), func(f schema.Family) set {
+		s := rangeSet("sources", f, sourceField(f), c.sources)
+		s.name += suffix
+		return s
+	})
 }
 
 // span has the first and the last value of a field.

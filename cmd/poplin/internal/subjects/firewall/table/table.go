@@ -5,13 +5,10 @@
 package table
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -198,6 +195,8 @@ func (t *Table) update(found *nftables.Table, l layout) error {
 		for _, s := range sets {
 			if !s.Dynamic {
 				c.DelSet(s)
+			} else if i := slices.IndexFunc(l.sets, func(own set) bool { return own.name == s.Name }); i >= 0 {
+				l.sets[i].elements = nil // these are only for a new set
 			}
 		}
 		return l.queue(c)
@@ -262,9 +261,12 @@ func (t *Table) Cut(connections []access.Packet) error {
 			}
 		}
 
-		cut := chain{name: chainCut, rules: new(layout).cutRules(true)}
-		c.FlushChain(cut.definition())
-		cut.queueRules(c)
+		var l layout
+		l.addCutChains(true)
+		for _, cut := range l.chains {
+			c.FlushChain(cut.definition())
+			cut.queueRules(c)
+		}
 		return nil
 	})
 }
@@ -275,42 +277,4 @@ func hasCuts() bool {
 		elements, err := new(nftables.Conn).GetSetElements(cutSet(f).definition())
 		return err != nil || len(elements) > 0
 	})
-}
-
-// Denial counts the packets that one client has sent to a port which is not open to it.
-type Denial struct {
-	Client, To netip.Addr
-	Port       schema.Ports
-	Packets    uint64
-	// Age is the time since the last packet.
-	Age time.Duration
-}
-
-// Denials returns the clients of the last day. isFull says that further ones are not recorded.
-func Denials() (list []Denial, isFull bool, _ error) {
-	for _, f := range schema.Families() {
-		elements, err := new(nftables.Conn).GetSetElements(deniedSet(f).definition())
-		if err != nil {
-			return nil, false, fmt.Errorf("denied clients: %w", err)
-		}
-
-		isFull = isFull || len(elements) >= deniedSize
-		for _, e := range elements {
-			n := max(len(e.Key)-8, 0) / 2 // the protocol and the port take four bytes each
-			client, ok := netip.AddrFromSlice(e.Key[:n])
-			if !ok {
-				continue
-			}
-
-			to, _ := netip.AddrFromSlice(e.Key[n : 2*n]) // it is as long as the client
-			port := access.Port(schema.Protocol(e.Key[2*n]), binary.BigEndian.Uint16(e.Key[2*n+4:]))
-
-			d := Denial{Client: client, To: to, Port: port, Packets: 1, Age: max(deniedTimeout-e.Expires, 0)}
-			if e.Counter != nil { // Linux 5.10 gives these elements no counter
-				d.Packets = max(e.Counter.Packets, 1)
-			}
-			list = append(list, d)
-		}
-	}
-	return list, isFull, nil
 }

@@ -29,16 +29,21 @@ type NodePorts struct {
 	SwitchedOff string              `json:"switchedOff,omitempty"`
 	// Mismatch says why the kernel does not have the firewall of the newest documents, such as a revision that is held back.
 	Mismatch string `json:"mismatch,omitempty"`
-	// Inside has the links whose senders reach every port.
+	// Inside has the links whose senders reach every port. Pods and containers need an entry for a restricted SSH.
 	Inside []string `json:"inside,omitempty"`
+	// RecordedSince is the time from which the denied clients are known: a day ago, or later after a boot.
+	RecordedSince time.Time `json:"recordedSince,omitzero"`
 	// Ports are sorted by number and protocol.
 	Ports []Port `json:"ports"`
 }
 
 // Port is a port of a host on which a program listens, or that leads to a container or a Service.
 type Port struct {
+	// Port is 0 unless the protocol is tcp, udp or sctp.
 	Port     uint16 `json:"port"`
-	Protocol string `json:"protocol"` // tcp, udp or sctp
+	Protocol string `json:"protocol"`
+	// Bridge is set if the host only routes the address: to a container on that bridge or, with "poplin", into the cluster.
+	Bridge string `json:"bridge,omitempty"`
 	// Addresses is empty if the port is on all addresses of the host.
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 	// Program names a process, a container, a Service or a pod. Project is the compose project of a container.
@@ -50,6 +55,8 @@ type Port struct {
 	Rules []Rule `json:"rules,omitempty"`
 	// Denied has the clients that no rule allows, the latest first. In the mode audit, their packets have passed.
 	Denied []Denial `json:"denied,omitempty"`
+	// Sessions has the clients that no rule allows any more, and whose connection to SSH is still open.
+	Sessions []netip.Addr `json:"sessions,omitempty"`
 }
 
 // Access sums the rules of a port up.
@@ -78,6 +85,15 @@ type Rule struct {
 // Denial counts the packets of one client.
 type Denial struct {
 	Address netip.Addr `json:"address"`
+	Link    string     `json:"link,omitempty"` // on which the packets arrived
 	Packets uint64     `json:"packets"`
 	Last    time.Time  `json:"last"`
+}
+
+// Client names the client. It adds the link if the address alone does not tell clients apart, as with a request for DHCP.
+func (d Denial) Client() string {
+	if d.Link != "" && (d.Address.IsUnspecified() || d.Address.IsLinkLocalUnicast()) {
+		return d.Address.String() + " on " + d.Link
+	}
+	return d.Address.String()
 }

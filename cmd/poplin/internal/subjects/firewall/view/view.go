@@ -18,8 +18,11 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// shownItems limits the rules and the denied clients of a port in the text.
-const shownItems = 3
+const (
+	// shownItems limits the rules and the denied clients of a port in the text, and shownSessions its sessions.
+	shownItems    = 3
+	shownSessions = 20
+)
 
 // View is `poplin status ports`.
 var View = display.View{
@@ -40,8 +43,8 @@ func write(w io.Writer, p Ports, now time.Time) error {
 	}
 
 	if slices.ContainsFunc(p.Nodes, func(n NodePorts) bool { return n.Mode != schema.FirewallOff }) {
-		fmt.Fprintln(t, "Local containers and guests reach every port by the links inside, and so do the")
-		fmt.Fprintln(t, "nodes, pods and WireGuard clients that arrive through Poplin's tunnels.")
+		fmt.Fprintln(t, "Local containers, pods and guests also reach every port, by the links inside.")
+		fmt.Fprintln(t, "Of these, only guests reach a restricted SSH without an entry.")
 	}
 	fmt.Fprintln(t, "Containers with their own address on the LAN (macvlan) are not listed or filtered.")
 	fmt.Fprintln(t, "Another firewall, on the host or in front of it, may close more ports.")
@@ -86,15 +89,30 @@ func writeNode(t io.Writer, n NodePorts, now time.Time) {
 		}
 		ports = ports[count:]
 
-		number := fmt.Sprint(p.Port)
-		if count > 1 {
-			number += fmt.Sprintf("-%d", int(p.Port)+count-1)
+		port := fmt.Sprintf("%d/%s", p.Port, p.Protocol)
+		switch {
+		case p.Port == 0:
+			port = p.Protocol
+		case count > 1:
+			port = fmt.Sprintf("%d-%d/%s", p.Port, int(p.Port)+count-1, p.Protocol)
 		}
 
 		who, why := p.describeRules()
 		addresses := text.JoinFirst(lists.Map(p.Addresses, netip.Addr.String), 2, ",")
-		display.Printf(t, "%s/%s\t%s\t%s\t%s\t%s\t%s\n", number, p.Protocol, cmp.Or(addresses, "*"),
+		display.Printf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", port, cmp.Or(addresses, "*"),
 			display.OrDash(p.User()), who, display.OrDash(why), display.OrDash(p.describeDenials(now)))
+	}
+
+	writeNotes(t, n, forAll, now)
+}
+
+// writeNotes writes the lines below the table of a node. forAll has the rules that open all ports.
+func writeNotes(t io.Writer, n NodePorts, forAll []Rule, now time.Time) {
+	for _, p := range n.Ports {
+		if len(p.Sessions) > 0 {
+			clients := text.JoinFirst(lists.Map(p.Sessions, netip.Addr.String), shownSessions, ", ")
+			display.Printf(t, "Still connected to SSH on port %d, although no longer allowed: %s\n", p.Port, clients)
+		}
 	}
 
 	for _, r := range forAll {
@@ -102,6 +120,9 @@ func writeNode(t io.Writer, n NodePorts, now time.Time) {
 	}
 	if len(n.Inside) > 0 {
 		display.Printf(t, "Links inside: %s\n", strings.Join(n.Inside, ", "))
+	}
+	if n.Mode == schema.FirewallAudit && !n.RecordedSince.IsZero() {
+		display.Printf(t, "The audit has the clients of the last %s.\n", display.Ago(now, n.RecordedSince))
 	}
 }
 
@@ -153,6 +174,6 @@ func (r Rule) describe() string {
 }
 
 func (p Port) describeDenials(now time.Time) string {
-	clients := lists.Map(p.Denied, func(d Denial) string { return fmt.Sprintf("%s (%s ago)", d.Address, display.Ago(now, d.Last)) })
+	clients := lists.Map(p.Denied, func(d Denial) string { return fmt.Sprintf("%s (%s ago)", d.Client(), display.Ago(now, d.Last)) })
 	return strings.Join(text.Shorten(clients, shownItems), ", ")
 }
