@@ -135,7 +135,8 @@ var debianPackages = map[string]string{
 	"wg": "wireguard-tools", "wg-quick": "wireguard-tools", "wireguard-go": "wireguard-go", "resolvconf": "openresolv",
 	"zbarimg": "zbar-tools", "gunicorn": "gunicorn", "uvicorn": "uvicorn", "uwsgi_python3": "uwsgi-plugin-python3",
 	"puma": "puma", "node": "nodejs", "iperf3": "iperf3", "tc": "iproute2", "bird": "bird2", "birdc": "bird2",
-	"apache2": "apache2-bin",
+	"keepalived": "keepalived",
+	"apache2":    "apache2-bin",
 }
 
 // condaPrograms are those that Debian lacks. Their packages in conda-forge have the same names, except for go-sops and mkdocs-material.
