@@ -115,7 +115,8 @@ func drawPacket(t *rapid.T) access.Packet {
 
 	return access.Packet{
 		Link:     rapid.SampledFrom(append([]string{"eth0", "eth0", "eth0"}, testLinks...)).Draw(t, "link"),
-		Protocol: protocol, Source: netip.AddrPortFrom(from, 0), Destination: netip.AddrPortFrom(to, port), Bridge: routedAddresses[to.String()],
+		Protocol: protocol, Source: netip.AddrPortFrom(from, 0), Destination: netip.AddrPortFrom(to, port),
+		Bridge: routedAddresses[to.String()],
 	}
 }
 

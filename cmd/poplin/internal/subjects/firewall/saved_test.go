@@ -87,7 +87,9 @@ func TestCompatibleStateVersion11(t *testing.T) {
 		{"eth0", "100.64.0.1", "10.244.1.10:80", "poplin-br0", false},
 	} {
 		from, to := netip.AddrPortFrom(netip.MustParseAddr(c.from), 40000), netip.MustParseAddrPort(c.to)
-		if state.Rules.Drops(access.Packet{Link: c.link, Protocol: schema.TCP, Source: from, Destination: to, Bridge: c.bridge}) != c.isDropped {
+		packet := access.Packet{Link: c.link, Protocol: schema.TCP, Source: from, Destination: to, Bridge: c.bridge}
+
+		if state.Rules.Drops(packet) != c.isDropped {
 			t.Errorf("want %+v", c)
 		}
 	}

@@ -63,7 +63,8 @@ func newWire(t *testing.T) *wire {
 
 	shell(t, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv4.conf.all.route_localnet=1")
 	for address, link := range routedAddresses {
-		shell(t, strings.NewReplacer("A", address, "L", link).Replace("ip route add A dev L; ip neighbour add A dev L lladdr 02:00:00:00:00:02"))
+		const script = "ip route add A dev L; ip neighbour add A dev L lladdr 02:00:00:00:00:02"
+		shell(t, strings.NewReplacer("A", address, "L", link).Replace(script))
 	}
 
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
