@@ -109,7 +109,7 @@ type Cluster struct {
 	// ClientCIDRs are the hosts outside the cluster that may connect to pods and
 	// cluster IPs.
 	ClientCIDRs []netip.Prefix
-	// GuardedLinks is "" if the document does not set it. That has the effect of GuardUnderlay.
+	// GuardedLinks is "" if the document does not set it; use GuardsUplinks.
 	GuardedLinks GuardedLinks
 	// RuntimePods are the container engines whose containers can be pods.
 	RuntimePods []string
@@ -117,7 +117,7 @@ type Cluster struct {
 	DockerBridge string
 	// MetadataAccess lets pods reach metadata services.
 	MetadataAccess bool
-	// NetworkPolicy is "" if the document does not set it.
+	// NetworkPolicy is "" if the document does not set it; use Config.PolicyMode.
 	NetworkPolicy PolicyMode
 	// LoadBalancerCIDRs are the addresses for services of type LoadBalancer.
 	LoadBalancerCIDRs []AddrRange
@@ -167,6 +167,9 @@ type Metrics struct {
 	Port      uint16         // TCP; 0: nodes open none
 	AllowFrom []netip.Prefix // clients in addition to nodes and pods
 }
+
+// GuardsUplinks reports whether all uplinks are guarded, which is the default.
+func (c *Cluster) GuardsUplinks() bool { return c.GuardedLinks != GuardUnderlay }
 
 // DockerHas reports whether the bridge belongs to Docker.
 func (c *Cluster) DockerHas(bridge string) bool {

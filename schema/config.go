@@ -26,7 +26,7 @@ type Config struct {
 	Pods     []*Pod           // sorted by namespace and name
 	Services []*Service       // sorted by namespace and name
 	Slices   []*EndpointSlice // sorted by namespace and name; includes Endpoints documents
-	// Policies and Namespaces are sorted by namespace and name. They are empty unless Cluster.NetworkPolicy is active.
+	// Policies and Namespaces are sorted by namespace and name. They are empty unless PolicyMode is active.
 	Policies   []*NetworkPolicy
 	Namespaces []*Namespace
 	// Ingresses are sorted by namespace and name, and include those of other classes. They are empty without Cluster.Ingress.Classes.
@@ -50,8 +50,12 @@ type Config struct {
 	SkippedKinds []string
 	// ListErrors are the errors because of which a ServiceList or PodList is ignored, each with its place.
 	ListErrors []string
-	// Unapplied are the warnings about kustomizations, and about source-range annotations without a valid range.
+	// Unapplied are the warnings about documents that a kustomization adds, and about Services that are closed to all clients.
 	Unapplied []string
+	// Unsafe are the errors about what is open although the documents do not ask for that, such as a restriction without
+	// effect. They are sorted by place, and their Object and Path stay the same while other documents change.
+	// Nodes can run such documents, so that a revocation never waits for a correction.
+	Unsafe Diagnostics
 
 	Counts
 

@@ -18,7 +18,7 @@ const (
 	colourReset  = "\x1b[0m"
 )
 
-// Severity is the severity of a diagnostic. Documents with errors are refused.
+// Severity is the severity of a diagnostic. Documents with errors are refused, but see Config.Unsafe.
 type Severity string
 
 // The severities.

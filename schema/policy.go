@@ -8,15 +8,33 @@ import (
 // PolicyMode says what nodes do with NetworkPolicy documents.
 type PolicyMode string
 
-// The modes. A Cluster that sets none has the mode "", with the effect of PolicyOff.
+// The modes. Config.PolicyMode says which one is in effect.
 const (
 	PolicyOff     PolicyMode = "off"
 	PolicyAudit   PolicyMode = "audit" // connections that the policies deny are recorded, and pass
 	PolicyEnforce PolicyMode = "enforce"
 )
 
-// Active reports whether NetworkPolicy and Namespace documents are read.
+// Active reports whether NetworkPolicy documents are read.
 func (m PolicyMode) Active() bool { return m == PolicyAudit || m == PolicyEnforce }
+
+// PolicyMode returns the mode in effect. The default is PolicyEnforce, unless ignoreKinds or an error leaves all policies unread.
+func (c *Config) PolicyMode() PolicyMode {
+	switch {
+	case c.Cluster.NetworkPolicy != "":
+		return c.Cluster.NetworkPolicy
+	case len(c.Policies) == 0 && c.UnreadPolicies() > 0:
+		return PolicyOff
+	}
+	return PolicyEnforce
+}
+
+// HasUnreadNamespaces reports whether the tree has Namespace documents that are not in Namespaces. By default, they are
+// read only together with a policy.
+func (c *Config) HasUnreadNamespaces() bool { return c.Ignored["Namespace"] > 0 }
+
+// UnreadPolicies returns the number of NetworkPolicy documents that are not in Policies, for example because they are off.
+func (c *Config) UnreadPolicies() int { return c.Ignored["NetworkPolicy.networking.k8s.io"] }
 
 // NamespaceNameLabel is the label that every namespace has. Its value is the name.
 const NamespaceNameLabel = "kubernetes.io/metadata.name"
@@ -36,6 +54,11 @@ type PolicyRules struct {
 	// Isolates says that policyTypes has the direction, or that it does by default. Otherwise Rules is empty.
 	Isolates bool
 	Rules    []PolicyRule
+}
+
+// Restricts reports whether the direction denies some connection.
+func (r PolicyRules) Restricts() bool {
+	return r.Isolates && !slices.ContainsFunc(r.Rules, func(rule PolicyRule) bool { return len(rule.Peers)+len(rule.Ports) == 0 })
 }
 
 // PolicyRule allows connections with one of its peers on one of its ports.
@@ -92,3 +115,31 @@ const (
 	LabelExists       LabelOperator = "Exists"
 	LabelDoesNotExist LabelOperator = "DoesNotExist"
 )
+
+// UnknownValue stands for any value of a label, so it meets only LabelExists. No selector can name it.
+const UnknownValue = "<unknown>"
+
+// MatchesPod reports whether the selector matches a pod. A label that may be missing only from what
+// the pod's node has published meets no requirement, not even NotIn or DoesNotExist.
+func (s LabelSelector) MatchesPod(pod *Pod) bool {
+	for _, requirement := range s {
+		value, exists := pod.Label(requirement.Key)
+		if !exists && pod.LabelsPartial || !requirement.Meets(value, exists) {
+			return false
+		}
+	}
+	return true
+}
+
+// Meets reports whether a label, or its absence, meets the requirement.
+func (r LabelRequirement) Meets(value string, exists bool) bool {
+	switch r.Operator {
+	case LabelIn:
+		return exists && slices.Contains(r.Values, value)
+	case LabelNotIn:
+		return !exists || value != UnknownValue && !slices.Contains(r.Values, value)
+	case LabelExists:
+		return exists
+	}
+	return !exists
+}

@@ -51,6 +51,8 @@ type Service struct {
 	// SourceRanges are the clients that may use load-balancer addresses and
 	// node ports; empty: all. No range is inside another one.
 	SourceRanges []netip.Prefix
+	// ClosedBy is an annotation that asks for a restriction which Poplin lacks, or "". SourceRanges then has only pods and nodes.
+	ClosedBy string `json:",omitempty"`
 	// HealthCheckNodePort is the port for health checks of external load
 	// balancers; 0: none.
 	HealthCheckNodePort uint16

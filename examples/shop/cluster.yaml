@@ -6,7 +6,6 @@ spec:
   podCIDRs: [10.244.0.0/16]
   serviceCIDRs: [10.96.0.0/16]
   runtimePods: [podman]
-  networkPolicy: enforce
   ignoreKinds: [Deployment.apps]   # podman runs them
 ---
 apiVersion: poplin/v1alpha1

@@ -55,7 +55,7 @@ func closeBypasses(base *builder, tables *reconciler.Group) (_ *reconciler.Group
 }
 
 func (b *bypasses) enforced() bool {
-	return b.cluster.NetworkPolicy == schema.PolicyEnforce
+	return b.Config.PolicyMode() == schema.PolicyEnforce
 }
 
 // add adds objects. Of those with the same key, the first counts.

@@ -2,7 +2,6 @@ package compile
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"slices"
 
@@ -39,8 +38,7 @@ func (b *builder) guard() *reconciler.Group {
 	return g
 }
 
-// outsideLinks returns the links that are guarded against other hosts. It reports the other
-// uplinks, unless the Cluster has chosen to leave them open.
+// outsideLinks returns the links that are guarded against other hosts.
 func (b *builder) outsideLinks() []object.HostLink {
 	var out []object.HostLink
 	if u := b.Host.Underlay; u.Link != "" {
@@ -48,16 +46,8 @@ func (b *builder) outsideLinks() []object.HostLink {
 	}
 
 	for _, l := range b.Host.HostLinks {
-		switch {
-		case !l.Uplink || l.Name == b.Host.Underlay.Link:
-		case b.cluster.GuardedLinks == schema.GuardUplinks:
+		if l.Uplink && l.Name != b.Host.Underlay.Link && b.cluster.GuardsUplinks() {
 			out = append(out, l)
-		case b.cluster.GuardedLinks == "" && b.cluster.Masquerade.Enabled && len(l.Networks) > 0:
-			b.report(record.Problem{
-				Code: "link-unguarded", Subject: "link " + l.Name,
-				What:   fmt.Sprintf("hosts on the link %s can reach pods, cluster IPs and other networks through this node", l.Name),
-				Remedy: "set spec.guardedLinks in the Cluster: uplinks guards the link, underlay leaves it open",
-			})
 		}
 	}
 	return out

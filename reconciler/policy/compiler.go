@@ -63,7 +63,7 @@ type localInputs struct {
 
 // Compile returns the groups for an input. There are none unless a policy isolates a direction.
 func (c *Compiler) Compile(in Input) Result {
-	if len(in.Config.Policies) == 0 || !in.Config.Cluster.NetworkPolicy.Active() {
+	if len(in.Config.Policies) == 0 || !in.Config.PolicyMode().Active() {
 		*c = Compiler{}
 		return Result{}
 	}
@@ -135,7 +135,7 @@ func (c *Compiler) checks(in Input) *reconciler.Group {
 	g := &reconciler.Group{Name: "policies", Origin: originOf(in.Config.Cluster)}
 
 	var sets []object.SetName
-	if in.Config.Cluster.NetworkPolicy == schema.PolicyEnforce {
+	if in.Config.PolicyMode() == schema.PolicyEnforce {
 		sets = append(sets, object.SetEnforced)
 	}
 	for _, d := range Directions() {
@@ -151,7 +151,7 @@ func (c *Compiler) checks(in Input) *reconciler.Group {
 			object.Element{Family: f, Set: object.IngressSets.Denials, Address: f.Wildcard()},
 			object.Element{Family: f, Set: object.EgressSets.Denials, Address: f.Wildcard()})
 
-		if in.Config.Cluster.NetworkPolicy == schema.PolicyEnforce {
+		if in.Config.PolicyMode() == schema.PolicyEnforce {
 			g.Objects = append(g.Objects,
 				object.Chain{Family: f, Method: object.MethodIngressReplies},
 				object.Chain{Family: f, Method: object.MethodEgressReplies},

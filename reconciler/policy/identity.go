@@ -208,7 +208,7 @@ func (x *identities) profile(pod *schema.Pod) string {
 
 	for _, key := range tested {
 		text.WriteString(key)
-		if value, _ := pod.Label(key); x.labels[key][value] || value == UnknownValue {
+		if value, _ := pod.Label(key); x.labels[key][value] || value == schema.UnknownValue {
 			text.WriteString("=" + value)
 		}
 		text.WriteByte('\n')
@@ -229,11 +229,8 @@ func (x *identities) namedPorts(pod *schema.Pod) string {
 	return strings.Join(parts, "")
 }
 
-// Values of labels that stand for others. No selector can name them.
-const (
-	OtherValue   = "*"         // a value that no selector names
-	UnknownValue = "<unknown>" // any value; it meets only Exists
-)
+// OtherValue stands for the values of a label that no selector names. No selector can name it.
+const OtherValue = "*"
 
 // TestedLabels returns the keys of the pods' labels that policies test, each with the values that they name.
 func TestedLabels(c *schema.Config) map[string]map[string]bool {

@@ -12,8 +12,8 @@ func TestPoliciesSelectByNode(t *testing.T) {
 
 	honest := &schema.Pod{NodeName: "beta"}
 	liar := &schema.Pod{NodeName: "alpha", Meta: schema.Meta{Labels: map[string]string{schema.NodeLabel: "beta"}}}
-	if !matchesPod(onBeta, honest) || matchesPod(onBeta, liar) {
-		t.Errorf("the pod on beta matches: %t; the one on alpha: %t", matchesPod(onBeta, honest), matchesPod(onBeta, liar))
+	if !onBeta.MatchesPod(honest) || onBeta.MatchesPod(liar) {
+		t.Errorf("the pod on beta matches: %t; the one on alpha: %t", onBeta.MatchesPod(honest), onBeta.MatchesPod(liar))
 	}
 	if x.profile(honest) == x.profile(liar) {
 		t.Error("the two pods would share an identity")

@@ -92,7 +92,7 @@ func (r *Rules) Isolating(d Direction, pod *schema.Pod) []*schema.NetworkPolicy 
 
 	var out []*schema.NetworkPolicy
 	for _, p := range r.policies[pod.Namespace] {
-		if d.Of(p).Isolates && matchesPod(p.Pods, pod) {
+		if d.Of(p).Isolates && p.Pods.MatchesPod(pod) {
 			out = append(out, p)
 		}
 	}
@@ -194,7 +194,7 @@ func (r *Rules) matchesPeer(namespace string, p schema.PolicyPeer, end End) bool
 	case p.Namespaces != nil && !r.matchesNamespace(*p.Namespaces, end.Pod.Namespace):
 		return false
 	}
-	return p.Pods == nil || matchesPod(*p.Pods, end.Pod)
+	return p.Pods == nil || p.Pods.MatchesPod(end.Pod)
 }
 
 func (r *Rules) matchesNamespace(selector schema.LabelSelector, name string) bool {
@@ -204,36 +204,11 @@ func (r *Rules) matchesNamespace(selector schema.LabelSelector, name string) boo
 			value, exists = r.namespaces[name][requirement.Key]
 		}
 
-		if !Meets(requirement, value, exists) {
+		if !requirement.Meets(value, exists) {
 			return false
 		}
 	}
 	return true
-}
-
-// matchesPod reports whether a selector matches a pod. A label that may be missing only from what
-// the pod's node has published meets no requirement, not even NotIn or DoesNotExist.
-func matchesPod(selector schema.LabelSelector, pod *schema.Pod) bool {
-	for _, requirement := range selector {
-		value, exists := pod.Label(requirement.Key)
-		if !exists && pod.LabelsPartial || !Meets(requirement, value, exists) {
-			return false
-		}
-	}
-	return true
-}
-
-// Meets reports whether a label, or its absence, meets a requirement.
-func Meets(r schema.LabelRequirement, value string, exists bool) bool {
-	switch r.Operator {
-	case schema.LabelIn:
-		return exists && slices.Contains(r.Values, value)
-	case schema.LabelNotIn:
-		return !exists || value != UnknownValue && !slices.Contains(r.Values, value)
-	case schema.LabelExists:
-		return exists
-	}
-	return !exists
 }
 
 // Admits reports whether a rule of a policy matches a peer, on whichever port.

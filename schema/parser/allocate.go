@@ -28,7 +28,7 @@ func (p *Parser) Allocate(files []schema.File, subnets bool) (_ []Missing, diagn
 	defer p.rejectOnPanic(&diagnostics)
 
 	c := p.check(files)
-	if c.diagnostics.Errors() > 0 {
+	if !c.settleUnsafe() {
 		return nil, c.listed(), nil
 	}
 	a := allocation{checker: c}

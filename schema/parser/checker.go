@@ -67,7 +67,6 @@ func (c *checker) checkNodes() {
 	c.subnetRules()
 	c.nodeRules()
 	c.meshRules()
-	c.firewallRules()
 }
 
 // rules runs the rules across documents: those about frontends for some
@@ -105,6 +104,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.proxyRules()
 	c.routeClientRules()
 	c.standaloneRules()
+	c.unsafeRules()
 }
 
 func (c *checker) refuse(doc *document, at syntax.Pointer, format string, args ...any) {
@@ -151,13 +151,13 @@ func (c *checker) listed() schema.Diagnostics {
 
 	for i := range list {
 		d := &list[i]
-		at, ok := slices.BinarySearchFunc(c.files, d.File, func(f *parsedFile, path string) int { return strings.Compare(f.path, path) })
-		if !ok || d.Line == 0 {
+		file := c.fileAt(d.File)
+		if file == nil || d.Line == 0 {
 			continue
 		}
 
-		if decoded != c.files[at] {
-			decoded = c.files[at]
+		if decoded != file {
+			decoded = file
 			content = text.Decode(decoded.content)
 			hidden = hideHashes(content)
 		}
@@ -170,6 +170,15 @@ func (c *checker) listed() schema.Diagnostics {
 		}
 	}
 	return list
+}
+
+// fileAt returns the file with a path, or nil.
+func (c *checker) fileAt(path string) *parsedFile {
+	i, found := slices.BinarySearchFunc(c.files, path, func(f *parsedFile, path string) int { return strings.Compare(f.path, path) })
+	if !found {
+		return nil
+	}
+	return c.files[i]
 }
 
 // collect gathers the documents and diagnostics of all files.
@@ -205,6 +214,7 @@ func (c *checker) collect() {
 func (c *checker) reportFiles(files change[*parsedFile]) {
 	byPath := func(a, b *parsedFile) int { return strings.Compare(a.path, b.path) }
 	c.reporting = files.filter(func(f *parsedFile) bool { return len(f.diagnostics) > 0 }).apply(c.reporting, byPath)
+	c.kustomizing = files.filter(func(f *parsedFile) bool { return len(f.kustomizations) > 0 }).apply(c.kustomizing, byPath)
 	applyByKey(c.filesByIgnored, files, (*parsedFile).ignoredKeys, byPath)
 	for _, f := range c.reporting {
 		c.diagnostics = append(c.diagnostics, f.diagnostics...)
@@ -213,6 +223,13 @@ func (c *checker) reportFiles(files change[*parsedFile]) {
 		if key.foreign && c.silences(key) {
 			continue
 		}
+		if key.reason == otherPolicy {
+			for _, f := range slices.Compact(slices.Clone(files)) {
+				c.diagnostics = append(c.diagnostics, f.ignored[key].each...)
+			}
+			continue
+		}
+
 		first := files[0].ignored[key].first
 		first.Message = key.text(len(files))
 		c.diagnostics = append(c.diagnostics, first)

@@ -32,6 +32,7 @@ type clusterConverter struct{}
 func (clusterConverter) convert(c *conversion, doc *document) {
 	spec := c.root.Get("spec")
 	doc.cluster, doc.uses = c.cluster(spec)
+	doc.namesBackend = spec.Get("overlay").String("backend") != ""
 	doc.ignore = spec.Texts("ignoreKinds")
 }
 
@@ -104,8 +105,8 @@ func (c *conversion) rollout(spec *syntax.Node) schema.Rollout {
 
 func (c *conversion) alerts(alerts *syntax.Node, mode schema.PolicyMode) (out schema.Alerts) {
 	out.DeniedFor, _ = time.ParseDuration(cmp.Or(alerts.String("deniedFor"), "0s"))
-	if out.DeniedFor > 0 && !mode.Active() {
-		c.warn("/spec/alerts/deniedFor", "deniedFor has no effect until spec.networkPolicy is audit or enforce")
+	if out.DeniedFor > 0 && mode == schema.PolicyOff {
+		c.warn("/spec/alerts/deniedFor", "deniedFor has no effect while spec.networkPolicy is off")
 	}
 	return out
 }

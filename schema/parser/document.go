@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/conform"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // document is one document of a file.
@@ -34,7 +35,7 @@ type document struct {
 	ingress    *ingressDraft
 	standalone standaloneDraft
 
-	enables            features        // of a Cluster, also of an invalid one
+	namesBackend       bool            // the Cluster has the field overlay.backend
 	decidesNodeClients map[string]bool // the classes of a Cluster that have the field nodeClients
 
 	nodeSelector map[string]string    // with pod, instead of its NodeName
@@ -59,6 +60,7 @@ func (doc *document) object() string {
 type findings struct {
 	errors, warnings []conform.Finding
 	unapplied        []conform.Finding // warnings that are also for Config.Unapplied
+	unsafe           []conform.Finding // for Config.Unsafe
 }
 
 func (f *findings) refuse(at syntax.Pointer, format string, args ...any) {
@@ -93,8 +95,11 @@ func clusterKey(c *schema.Cluster) string {
 
 // complete applies the Cluster's settings. The result is kept until the file or
 // these settings change, so that the documents of a Config stay the same
-// pointers.
-func (doc *document) complete(cluster *schema.Cluster, key string) {
+// pointers. nodes are the Nodes of the tree.
+func (doc *document) complete(cluster *schema.Cluster, key string, nodes []*document) {
+	if doc.isClosed() {
+		key += fmt.Sprint(lists.Map(nodes, func(n *document) []netip.Addr { return n.node.Addresses }))
+	}
 	if doc.completed != nil && doc.completed.clusterKey == key {
 		return
 	}
@@ -118,7 +123,7 @@ func (doc *document) complete(cluster *schema.Cluster, key string) {
 		}
 		out.node = &node
 	case doc.draft != nil:
-		doc.completeService(cluster)
+		doc.completeService(cluster, nodes)
 	case doc.slices != nil:
 		doc.checkEndpoints(cluster)
 	}

@@ -19,15 +19,7 @@ const (
 // limit sorts diagnostics by place and removes duplicates. Those beyond
 // maxListed are only counted, in the last one of their severity.
 func limit(d schema.Diagnostics) schema.Diagnostics {
-	slices.SortStableFunc(d, func(a, b schema.Diagnostic) int {
-		return cmp.Or(
-			cmp.Compare(a.File, b.File),
-			cmp.Compare(a.Line, b.Line),
-			cmp.Compare(a.Column, b.Column),
-			cmp.Compare(a.Severity, b.Severity),
-			cmp.Compare(a.Message, b.Message),
-		)
-	})
+	slices.SortStableFunc(d, compareDiagnostics)
 	d = slices.Compact(d)
 	n, last := map[schema.Severity]int{}, map[schema.Severity]int{}
 	var out schema.Diagnostics
@@ -41,6 +33,17 @@ func limit(d schema.Diagnostics) schema.Diagnostics {
 		out = append(out, d[i])
 	}
 	return out
+}
+
+// compareDiagnostics orders diagnostics by place.
+func compareDiagnostics(a, b schema.Diagnostic) int {
+	return cmp.Or(
+		cmp.Compare(a.File, b.File),
+		cmp.Compare(a.Line, b.Line),
+		cmp.Compare(a.Column, b.Column),
+		cmp.Compare(a.Severity, b.Severity),
+		cmp.Compare(a.Message, b.Message),
+	)
 }
 
 // excerpt returns a line, or the part of a long line around the column. skipped

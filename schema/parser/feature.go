@@ -1,6 +1,8 @@
 package parser
 
 import (
+	"slices"
+
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
@@ -50,16 +52,31 @@ func (p *Parser) followFeatures() {
 	p.setFeatures(p.features | p.wantedFeatures())
 }
 
-// wantedFeatures returns the features that the Clusters of the parsed files turn on.
-func (p *Parser) wantedFeatures() features {
+// namedFeatures returns the features that the Clusters of the parsed files turn on.
+func (p *Parser) namedFeatures() features {
 	var out features
 	for _, f := range p.parsed {
-		for _, doc := range f.documents {
-			out |= doc.enables
-		}
+		out |= f.enables
 	}
 
 	return out
+}
+
+// wantedFeatures is namedFeatures with policies, if the tree has one and leaves them to the default.
+func (p *Parser) wantedFeatures() features {
+	out := p.namedFeatures()
+	if slices.ContainsFunc(p.parsed, hasPolicy) && slices.ContainsFunc(p.parsed, func(f *parsedFile) bool { return f.enforcesByDefault }) {
+		out |= policyFeature
+	}
+
+	return out
+}
+
+func hasPolicy(f *parsedFile) bool { return f.hasPolicy }
+
+// changesFeatures reports whether a change of some files brings the first policy, or removes the last one.
+func (p *Parser) changesFeatures(files change[*parsedFile]) bool {
+	return files.filter(hasPolicy).any() && p.wantedFeatures() != p.features
 }
 
 // setFeatures parses the files again whose result depends on the features.
@@ -72,7 +89,7 @@ func (p *Parser) setFeatures(on features) {
 	var again []*parsedFile
 	for i, f := range p.parsed {
 		if f.dependsOnMode {
-			p.parsed[i] = &parsedFile{path: f.path, content: f.content, reads: kindFilter{on, f.reads.skipped}}
+			p.parsed[i] = &parsedFile{path: f.path, content: f.content, reads: kindFilter{on &^ f.reads.barred, f.reads.barred, f.reads.skipped}}
 			again = append(again, p.parsed[i])
 		}
 	}

@@ -56,6 +56,23 @@ func checkAnnotations(n *syntax.Node, known []string) (errors []conform.Finding,
 	return errors, harmless
 }
 
+// policyAnnotations finds the annotations with which a service mesh, or an early Kubernetes, closes a Pod or a Namespace.
+func policyAnnotations(n *syntax.Node, k documentKind) []conform.Finding {
+	annotations := n.Get("metadata").Get("annotations")
+	if annotations == nil || k.name != "Pod" && k.name != "Namespace" {
+		return nil
+	}
+
+	var found findings
+	for key, value := range annotations.Entries {
+		if (strings.HasSuffix(key, "inbound-policy") || strings.HasSuffix(key, "/network-policy")) && restrictsAccess(key, value.Text) {
+			found.flagUnsafe(syntax.Pointer("/metadata/annotations").Field(key),
+				"Poplin does not enforce this restriction; write a NetworkPolicy in its place, or remove it")
+		}
+	}
+	return found.unsafe
+}
+
 const usedAnnotations = "only annotations that start with poplin/ are used, " +
 	"and on Services also load-balancer-source-ranges and MetalLB's loadBalancerIPs"
 

@@ -25,6 +25,12 @@ type parsedFile struct {
 	ignored     map[ignoredKey]*ignoredFound
 	secrets     []*secretDocument // they count in ignored
 
+	kustomizations []*kustomizationDocument // they count in ignored
+
+	enables           features // by a Cluster, also by an invalid one
+	enforcesByDefault bool     // a Cluster leaves policies to the default
+	hasPolicy         bool     // a document is a NetworkPolicy, whether or not it is read
+
 	reads         kindFilter
 	dependsOnMode bool // the result may differ with other reads.features
 }
@@ -49,6 +55,7 @@ type ignoredKey struct {
 type ignoredFound struct {
 	first schema.Diagnostic // without its message
 	count int
+	each  schema.Diagnostics // of a kind with the reason otherPolicy, one for each document
 }
 
 // text returns the warning about something that was found count times.
@@ -144,22 +151,13 @@ func (p *Parser) parseFile(file *parsedFile) {
 	}()
 
 	if kind, ok := foreignFiles[path.Base(file.path)]; ok {
-		f.ignoreKind(kind, syntax.Position{Line: 1, Column: 1, Width: 1})
-		if kind == kustomization {
-			f.checkKustomization(file.content, 1)
-		}
+		f.addForeign(foreignDocument{kind, syntax.Position{Line: 1, Column: 1, Width: 1}, file.content, 1})
 		return
 	}
 	documents, foreign, errs := file.read()
 	for _, d := range foreign {
-		f.ignoreKind(d.kind, d.Position)
-		f.warnOfAppendedText(d)
-		if d.kind == kustomization {
-			f.checkKustomization(d.text, d.firstLine)
-		}
-		if d.kind == secretKind {
-			f.addSecret(d, nil)
-		}
+		f.addForeign(d)
+		f.flagAppendedText(d)
 	}
 	if len(foreign) == 0 && f.refuseOtherFile(documents, errs) {
 		return
@@ -174,12 +172,42 @@ func (p *Parser) parseFile(file *parsedFile) {
 	file.dependsOnMode = file.dependsOnMode || file.diagnostics.Errors() > 0
 }
 
-// warnOfAppendedText finds UTF-16 that Windows PowerShell has appended to a foreign document. The documents in that text
-// would otherwise be ignored unseen, as a part of the foreign one.
-func (f *fileParser) warnOfAppendedText(d foreignDocument) {
+// addForeign records a document that cutForeign has found, or a whole file of foreignFiles.
+func (f *fileParser) addForeign(d foreignDocument) {
+	f.ignoreKind(d.kind, d.Position, func() schema.Name {
+		metadata := valueOf(looseYAML(d.text), "metadata")
+		return schema.Name{Namespace: valueOf(metadata, "namespace").Value, Name: valueOf(metadata, "name").Value}
+	})
+
+	switch d.kind {
+	case kustomization, fluxKustomization:
+		f.addKustomization(d.kind, d.text, d.firstLine)
+	case secretKind:
+		f.addSecret(d, nil)
+	}
+}
+
+// addParsedForeign records a foreign document that cutForeign does not find, such as an item of a List.
+func (f *fileParser) addParsedForeign(kind string, n *syntax.Node, at syntax.Position) {
+	f.ignoreKind(kind, at, func() schema.Name {
+		metadata := n.Get("metadata")
+		return schema.Name{Namespace: metadata.String("namespace"), Name: metadata.String("name")}
+	})
+
+	switch kind {
+	case kustomization, fluxKustomization:
+		f.addParsedKustomization(kind, n)
+	case secretKind:
+		f.addSecret(foreignDocument{Position: at}, n)
+	}
+}
+
+// flagAppendedText finds UTF-16 that Windows PowerShell has appended to a foreign document. The documents in that text
+// are not read, and may be policies.
+func (f *fileParser) flagAppendedText(d foreignDocument) {
 	if before, _, found := bytes.Cut(d.text, []byte{0}); found {
 		at := syntax.Position{Line: d.firstLine + bytes.Count(before, newline), Column: 1, Width: 1}
-		f.add(schema.Warning, located{Position: at}, "text with null bytes is not read; save the file as UTF-8")
+		f.add(unsafeSeverity, located{Position: at}, "text with null bytes is not read; save the file as UTF-8")
 	}
 }
 
@@ -202,8 +230,12 @@ func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 	if k.feature() != 0 {
 		f.file.dependsOnMode = true
 	}
+	if strings.HasPrefix(k.name, "NetworkPolicy") {
+		f.file.hasPolicy = true
+	}
 	if k.name == "Cluster" {
-		doc.enables = featuresOf(n.Get("spec"))
+		f.file.enables |= featuresOf(n.Get("spec"))
+		f.file.enforcesByDefault = enforcesByDefault(n.Get("spec"))
 		doc.decidesNodeClients = classesWithNodeClients(n.Get("spec"))
 	}
 	if !k.isList() {
@@ -214,7 +246,7 @@ func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 		f.parseIngress(doc, n, errors)
 		return
 	}
-	f.addFindings(doc, n, findings{errors: errors})
+	f.addFindings(doc, n, findings{errors: errors, unsafe: policyAnnotations(n, k)})
 	f.addHarmless(doc, n, harmless)
 	doc.invalid = n.Damaged || len(errors) > 0
 	switch {
@@ -257,14 +289,7 @@ func (f *fileParser) kind(n *syntax.Node) (documentKind, bool) {
 		object := strings.TrimSpace(kind + " " + n.Get("metadata").String("name"))
 		f.add(schema.Error, located{Position: at, object: object}, mistake)
 	} else {
-		name := foreignName(apiVersion, kind)
-		f.ignoreKind(name, at)
-		if name == kustomization {
-			f.checkParsedKustomization(n)
-		}
-		if name == secretKind {
-			f.addSecret(foreignDocument{Position: at}, n)
-		}
+		f.addParsedForeign(foreignName(apiVersion, kind), n, at)
 	}
 	return documentKind{}, false
 }
@@ -293,6 +318,9 @@ func (f *fileParser) addFindings(doc *document, n *syntax.Node, found findings) 
 	for _, x := range found.warnings {
 		f.add(schema.Warning, locate(n, object, x), x.Message)
 	}
+	for _, x := range found.unsafe {
+		f.add(unsafeSeverity, locate(n, object, x), x.Message)
+	}
 	for _, x := range found.unapplied {
 		f.addUnapplied(locate(n, object, x), x.Message)
 	}
@@ -310,18 +338,28 @@ func (f *fileParser) addHarmless(doc *document, n *syntax.Node, uses []conform.H
 	}
 }
 
-// ignoreKind records a document of a foreign kind.
-func (f *fileParser) ignoreKind(name string, at syntax.Position) {
-	reason := foreignReasons[name]
-	if _, group, _ := strings.Cut(name, "."); group == ownGroup {
+// ignoreKind records a document of a foreign kind. Few kinds need the name of the document, which is costly to read.
+func (f *fileParser) ignoreKind(kind string, at syntax.Position, name func() schema.Name) {
+	reason := foreignReasons[kind]
+	if _, group, _ := strings.Cut(kind, "."); group == ownGroup {
 		reason = newerKind
 	}
-	if isOtherPolicy(name) || slices.Contains(accessRules, name) {
+	if isOtherPolicy(kind) || slices.Contains(accessRules, kind) {
 		reason = otherPolicy
 	}
 
+	key := ignoredKey{abbreviate(kind), reason, true}
 	f.file.dependsOnMode = true
-	f.ignore(ignoredKey{abbreviate(name), reason, true}, func() located { return located{Position: at} })
+	f.file.hasPolicy = f.file.hasPolicy || mayBePolicy(key.name)
+	f.ignore(key, func() located { return located{Position: at} })
+
+	if reason == otherPolicy {
+		object := strings.TrimSpace(kind + " " + strings.TrimPrefix(name().String(), "/"))
+		message := fmt.Sprintf("this document restricts nothing: %s; write one, or add %s to spec.ignoreKinds of the Cluster", reason, kind)
+
+		found := f.file.ignored[key]
+		found.each = append(found.each, f.file.diagnostic(unsafeSeverity, located{Position: at, object: object}, message))
+	}
 }
 
 // ignore records something without effect. Only the first place is needed.
@@ -333,7 +371,7 @@ func (f *fileParser) ignore(key ignoredKey, place func() located) {
 	if f.file.ignored == nil {
 		f.file.ignored = map[ignoredKey]*ignoredFound{}
 	}
-	f.file.ignored[key] = &ignoredFound{f.file.diagnostic(schema.Warning, place(), ""), 1}
+	f.file.ignored[key] = &ignoredFound{first: f.file.diagnostic(schema.Warning, place(), ""), count: 1}
 }
 
 // convert fills in the typed document. The JSON Schema has accepted it.

@@ -2,7 +2,6 @@ package parser
 
 import (
 	"net/netip"
-	"slices"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/formats"
@@ -95,46 +94,4 @@ func (c *conversion) protocols(at syntax.Pointer, texts []string) []schema.Proto
 		out = append(out, protocol)
 	}
 	return out
-}
-
-// firewallRules warns of lists that no host uses.
-func (c *checker) firewallRules() {
-	hasLists := func(f schema.Firewall) bool { return len(f.Allow)+len(f.Restrict) > 0 }
-	const unused = "the firewall is off, because no mode is set; set mode to audit or enforce"
-
-	common := c.config.Cluster.Firewall
-	hasMode := common.Mode != ""
-
-	for _, doc := range c.nodes {
-		own := doc.node.Firewall
-		hasMode = hasMode || own.Mode != ""
-		c.warnOfOwnPorts(doc, own.Restrict)
-
-		switch {
-		case doc.node.External && (own.Mode != "" || hasLists(own)):
-			c.warn(doc, "/spec/firewall", "the node is external: it has no daemon that could set up a firewall")
-		case hasLists(own) && own.Mode == "" && common.Mode == "":
-			c.warn(doc, "/spec/firewall", unused)
-		}
-	}
-
-	c.warnOfOwnPorts(c.cluster, common.Restrict)
-	if hasLists(common) && !hasMode {
-		c.warn(c.cluster, "/spec/firewall", unused)
-	}
-}
-
-// warnOfOwnPorts warns of entries in restrict that name a port of the nodes themselves. A range may include one by the way.
-func (c *checker) warnOfOwnPorts(doc *document, restrict []schema.Ports) {
-	cluster := c.config.Cluster
-	own := map[schema.Protocol][]uint16{
-		schema.TCP: {cluster.Gossip.Port, cluster.Metrics.Port},
-		schema.UDP: {cluster.Gossip.Port, cluster.Overlay.Port, cluster.Overlay.WireGuardPort()},
-	}
-
-	for i, p := range restrict {
-		if p.First == p.Last && slices.Contains(own[p.Protocol], p.First) {
-			c.warn(doc, syntax.Pointer("/spec/firewall/restrict").Item(i), "restrict has no effect on Poplin's own use of port %s", p)
-		}
-	}
 }

@@ -35,9 +35,10 @@ var foreignFiles = map[string]string{
 }
 
 const (
-	kustomization = "Kustomization.kustomize.config.k8s.io"
-	chartFile     = "Chart.yaml"
-	chart         = "Chart.helm.sh"
+	kustomization     = "Kustomization.kustomize.config.k8s.io"
+	fluxKustomization = "Kustomization.kustomize.toolkit.fluxcd.io"
+	chartFile         = "Chart.yaml"
+	chart             = "Chart.helm.sh"
 )
 
 // silentKinds are the foreign kinds without a warning.

@@ -73,6 +73,14 @@ func compare(t *testing.T, path string, a *archive, name string, got []byte) {
 	a.write(t, path)
 }
 
+// hasExpectedErrors reports whether an invalid tree has errors, and a valid one has only those of Config.Unsafe.
+func hasExpectedErrors(config *schema.Config, diagnostics schema.Diagnostics) bool {
+	if config == nil {
+		return diagnostics.Errors() > 0
+	}
+	return diagnostics.Errors() == config.Unsafe.Errors()
+}
+
 func newParser(t testing.TB) *parser.Parser {
 	t.Helper()
 	p := parser.New()
@@ -90,7 +98,7 @@ func TestGolden(t *testing.T) {
 			files, archive := readCase(t, path)
 			p := newParser(t)
 			config, diagnostics := p.Parse(files)
-			if (config == nil) != (diagnostics.Errors() > 0) {
+			if !hasExpectedErrors(config, diagnostics) {
 				t.Errorf("config is nil: %v, with %d errors", config == nil, diagnostics.Errors())
 			}
 			var out bytes.Buffer

@@ -11,6 +11,7 @@ type index struct {
 	throughNodes []*document // the slices for which isThroughNode is true, sorted
 
 	reporting          []*parsedFile // with diagnostics
+	kustomizing        []*parsedFile // with kustomizations
 	filesByIgnored     map[ignoredKey][]*parsedFile
 	specialPods        []*document // with an address, a Subnet, host ports or the node's network
 	podsByLabel        labelIndex[*schema.Pod]

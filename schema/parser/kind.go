@@ -71,6 +71,7 @@ func (k documentKind) canBeIgnored() bool {
 // kindFilter selects the kinds that are read. The others count as foreign.
 type kindFilter struct {
 	features features // that are on
+	barred   features // stay off for this file, see reconsiderPolicies
 	skipped  []string // see reconsiderLists and ParseSaved
 }
 

@@ -15,14 +15,6 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// kustomizeChanges are the fields of a kustomization that can change or add documents that Poplin reads.
-// The others, such as images and configMapGenerator, concern only containers.
-var kustomizeChanges = []string{
-	"namespace", "namePrefix", "nameSuffix", "labels", "commonLabels", "commonAnnotations",
-	"patches", "patchesStrategicMerge", "patchesJson6902", "replacements", "vars",
-	"components", "transformers", "generators", "helmCharts", "helmChartInflationGenerator",
-}
-
 const useKustomizeOutput = "give Poplin the output of 'kustomize build', or list this file and any patch files in .poplinignore"
 
 const jsonPatchIsNoDocument = "this is a patch of kustomize, not a document; " +
@@ -33,65 +25,114 @@ func isJSONPatch(n *syntax.Node) bool {
 	return n.Kind == syntax.Sequence && len(n.Items) > 0 && n.Items[0].Get("op") != nil && n.Items[0].Get("path") != nil
 }
 
-// checkKustomization warns if kustomize would change the documents, which Poplin reads as they are.
-// A patch may be what restricts a Service. The content starts in firstLine of the file.
-func (f *fileParser) checkKustomization(content []byte, firstLine int) {
-	fields, ok := kustomizationFields(content)
-	if !ok {
-		f.addUnapplied(located{Position: syntax.Position{Line: firstLine, Column: 1, Width: 1}},
-			"this kustomization cannot be read, and is not applied; "+useKustomizeOutput)
-		return
-	}
+// kustomizationDocument is a kustomization, which Poplin does not run. kustomizationRule says whether that matters.
+type kustomizationDocument struct {
+	file   *parsedFile
+	fields []kustomizationField
+	// unreadable is the place of a kustomization that is no YAML, and otherwise zero.
+	unreadable syntax.Position
+	// isFlux marks a Kustomization of Flux. Its path begins in the repository, so it may concern any document of the tree.
+	isFlux bool
+}
 
-	f.warnOfChanges(fields, func(key *yaml.Node) syntax.Position {
+type kustomizationField struct {
+	name  string // as written; kustomize ignores the case
+	value *yaml.Node
+	at    syntax.Position
+}
+
+// is reports whether the field has one of some names.
+func (f kustomizationField) is(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, f.name) })
+}
+
+// addKustomization reads a kustomization whose text starts in firstLine of the file.
+func (f *fileParser) addKustomization(kind string, content []byte, firstLine int) {
+	f.addKustomizationAt(kind, content, syntax.Position{Line: firstLine, Column: 1, Width: 1}, func(key *yaml.Node) syntax.Position {
 		return syntax.Position{Line: firstLine - 1 + key.Line, Column: key.Column, Width: syntax.ScalarWidth(key)}
 	})
 }
 
-// checkParsedKustomization checks a kustomization that cutForeign does not find, such as an item of a List.
-func (f *fileParser) checkParsedKustomization(n *syntax.Node) {
+// addParsedKustomization reads a kustomization that cutForeign does not find, such as an item of a List.
+func (f *fileParser) addParsedKustomization(kind string, n *syntax.Node) {
 	content, _ := json.Marshal(n.JSON()) // the readers refuse what JSON cannot express
-	fields, _ := kustomizationFields(content)
-	f.warnOfChanges(fields, func(key *yaml.Node) syntax.Position { return cmp.Or(n.Key(key.Value), n).Position() })
+	f.addKustomizationAt(kind, content, n.Position(), func(key *yaml.Node) syntax.Position { return cmp.Or(n.Key(key.Value), n).Position() })
 }
 
-// warnOfChanges adds one warning for the fields that change documents, at the first of them.
-func (f *fileParser) warnOfChanges(fields []syntax.YamlField, place func(key *yaml.Node) syntax.Position) {
+func (f *fileParser) addKustomizationAt(kind string, content []byte, start syntax.Position, place func(key *yaml.Node) syntax.Position) {
+	k := &kustomizationDocument{file: f.file, isFlux: kind == fluxKustomization}
+	f.file.kustomizations = append(f.file.kustomizations, k)
+
+	root := looseYAML(content)
+	switch {
+	case k.isFlux:
+		root = valueOf(root, "spec")
+	case root == nil:
+		k.unreadable = start
+	}
+
+	for _, field := range fieldsOf(root) {
+		value := cmp.Or(field.Value.Alias, field.Value)
+		if len(value.Content) > 0 || value.Value != "" && value.ShortTag() != "!!null" {
+			k.fields = append(k.fields, kustomizationField{field.Key.Value, value, place(field.Key)})
+		}
+	}
+
+	f.warnOfAdditions(k)
+}
+
+// warnOfAdditions warns of the fields that bring documents from outside of the tree. These may be policies, but nothing says so.
+func (f *fileParser) warnOfAdditions(k *kustomizationDocument) {
 	var names []string
 	var first syntax.Position
-	for _, field := range fields {
-		name := field.Key.Value
-		if slices.Contains(names, name) || !changesDocuments(name, field.Value) && !f.addsOutsideResources(name, field.Value) {
+
+	for _, field := range k.fields {
+		isOutside := field.is("resources", "bases", "components") && slices.ContainsFunc(field.value.Content, k.isOutside)
+		if k.isFlux || !isOutside && !field.is("generators", "helmCharts", "helmChartInflationGenerator") {
 			continue
 		}
 
-		if names = append(names, name); len(names) == 1 {
-			first = place(field.Key)
+		if names = append(names, field.name); len(names) == 1 {
+			first = field.at
 		}
 	}
 
 	if len(names) > 0 {
 		f.addUnapplied(located{Position: first},
-			"Poplin does not run kustomize, so these fields are not applied: "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
+			"Poplin does not run kustomize, so it lacks the documents that these fields add: "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
 	}
 }
 
-// kustomizationFields returns the fields at the top. Unlike readYAML, it accepts all that is YAML.
-func kustomizationFields(content []byte) (fields []syntax.YamlField, ok bool) {
+// remoteResource matches the URLs and the short forms of git repositories that kustomize fetches.
+var remoteResource = regexp.MustCompile(`://|^[^/]+@[^/]+:|^github\.com[/:]|\?(ref|version)=`)
+
+// pathOf returns the path in the tree of a file or directory that the kustomization names.
+func (k *kustomizationDocument) pathOf(name string) string {
+	return path.Join(path.Dir(k.file.path), name)
+}
+
+// isOutside reports whether a resource is not in the tree.
+func (k *kustomizationDocument) isOutside(resource *yaml.Node) bool {
+	top, _, _ := strings.Cut(k.pathOf(resource.Value), "/")
+	return top == ".." || path.IsAbs(resource.Value) || remoteResource.MatchString(resource.Value)
+}
+
+// looseYAML returns the first document of a text, or nil if it cannot be read. Unlike syntax.ReadYAML, it accepts all that is YAML.
+func looseYAML(content []byte) *yaml.Node {
 	content = text.Decode(content)
 	if len(content) > syntax.MaxFileSize || bytes.Contains(content, []byte("\n%TAG")) {
-		return nil, false
+		return nil
 	}
 
 	var document yaml.Node
 	if yaml.Unmarshal(syntax.AcceptVersion12(bytes.ToValidUTF8(content, []byte("\ufffd"))), &document) != nil {
-		return nil, false
+		return nil
 	}
 	if len(document.Content) == 0 {
-		return nil, true
+		return &yaml.Node{}
 	}
 
-	return fieldsOf(document.Content[0]), true
+	return document.Content[0]
 }
 
 // fieldsOf returns the fields of a map, and nothing for other values. n may be nil.
@@ -117,47 +158,4 @@ func valueOf(n *yaml.Node, name string) *yaml.Node {
 	}
 
 	return &yaml.Node{}
-}
-
-func changesDocuments(name string, value *yaml.Node) bool {
-	// kustomize ignores the case of names. A merge key may bring any field.
-	isListed := slices.ContainsFunc(kustomizeChanges, func(s string) bool { return strings.EqualFold(s, name) }) || name == "<<"
-	isEmpty := len(value.Content) == 0 && (value.Value == "" || value.ShortTag() == "!!null")
-
-	switch {
-	case !isListed || isEmpty:
-		return false
-	case strings.HasPrefix(name, "patches") && value.Kind == yaml.SequenceNode:
-		return slices.ContainsFunc(value.Content, mayPatchSupportedKind)
-	}
-
-	return true
-}
-
-// remoteResource matches the URLs and the short forms of git repositories that kustomize fetches.
-var remoteResource = regexp.MustCompile(`://|^[^/]+@[^/]+:|^github\.com[/:]|\?(ref|version)=`)
-
-// addsOutsideResources reports whether a field lists resources that are not in the tree. They may be policies.
-func (f *fileParser) addsOutsideResources(name string, value *yaml.Node) bool {
-	if !strings.EqualFold(name, "resources") && !strings.EqualFold(name, "bases") {
-		return false
-	}
-
-	return slices.ContainsFunc(value.Content, func(resource *yaml.Node) bool {
-		top, _, _ := strings.Cut(path.Join(path.Dir(f.file.path), resource.Value), "/")
-		return top == ".." || path.IsAbs(resource.Value) || remoteResource.MatchString(resource.Value)
-	})
-}
-
-// mayPatchSupportedKind reports false for a patch whose target or text names only a foreign kind, such as Deployment.
-func mayPatchSupportedKind(patch *yaml.Node) bool {
-	target := valueOf(patch, "target")
-	kind := valueOf(target, "kind").Value
-	if len(target.Content) == 0 {
-		kind, _ = topField([]byte(patch.Value+valueOf(patch, "patch").Value), "kind:")
-	}
-
-	// The kind of a target is a regular expression.
-	isWord := kind != "" && !strings.ContainsAny(kind, `.*+?|()[]{}^$\`)
-	return !isWord || slices.ContainsFunc(documentKinds, func(k documentKind) bool { return k.name == kind })
 }

@@ -146,7 +146,7 @@ func checkParseWith(t *testing.T, p *parser.Parser, cluster, path string, conten
 	t.Helper()
 	files := []schema.File{{Path: "0.yaml", Content: []byte(cluster)}, {Path: path, Content: content}}
 	config, diagnostics := p.Parse(files)
-	if (config == nil) != (diagnostics.Errors() > 0) {
+	if !hasExpectedErrors(config, diagnostics) {
 		t.Errorf("config %v with %d errors", config, diagnostics.Errors())
 	}
 	lines := bytes.Count(content, []byte("\n")) + 1

@@ -47,11 +47,10 @@ func (c *checker) assignNumbers() (moved []*document) {
 		return nil
 	}
 	c.assigned = len(assigned) > 0
-	key := clusterKey(c.config.Cluster)
 	for _, doc := range c.services {
 		if n := assigned[doc]; !maps.Equal(n, doc.completed.numbers) {
-			doc.completed = &completed{clusterKey: key, numbers: n}
-			doc.completeService(c.config.Cluster)
+			doc.completed = &completed{clusterKey: doc.completed.clusterKey, numbers: n}
+			doc.completeService(c.config.Cluster, c.nodes)
 			moved = append(moved, doc)
 		}
 	}

@@ -49,15 +49,16 @@ func New() *Parser { return &Parser{validator: conform.Shared()} }
 func (p *Parser) Counts() schema.Counts { return p.counts }
 
 // Parse parses a tree. The Config is nil if one of the diagnostics is an
-// error. The caller must not change the Config, which shares documents with the
+// error, other than those of Config.Unsafe. The caller must not change the Config, which shares documents with the
 // next one, nor the contents of the files.
 func (p *Parser) Parse(files []schema.File) (_ *schema.Config, diagnostics schema.Diagnostics) {
 	defer p.rejectOnPanic(&diagnostics)
 
 	c := p.check(files)
+	isValid := c.settleUnsafe()
 	diagnostics = c.listed()
 	c.texts = nil
-	if diagnostics.Errors() > 0 {
+	if !isValid {
 		return nil, diagnostics
 	}
 	return c.config, diagnostics
@@ -88,7 +89,7 @@ func (p *Parser) rejectOnPanic(diagnostics *schema.Diagnostics) {
 func (p *Parser) check(files []schema.File) *checker {
 	changed := p.parseFiles(files)
 	c := p.checker
-	if c == nil || !c.update(p.parsed, changed) {
+	if c == nil || p.changesFeatures(changed) || !c.update(p.parsed, changed) {
 		c = p.checkAll()
 	}
 
@@ -97,7 +98,7 @@ func (p *Parser) check(files []schema.File) *checker {
 		p.checker = c
 	}
 
-	c = p.reconsiderLists(c)
+	c = p.reconsiderPolicies(p.reconsiderLists(c))
 	p.counts = c.config.Counts
 
 	return c
@@ -110,6 +111,17 @@ func (p *Parser) checkAll() *checker {
 	c.check()
 
 	return c
+}
+
+// parseAgain returns a parser that has parsed the same files with other filters.
+func (p *Parser) parseAgain(filter func(*parsedFile) kindFilter) *Parser {
+	other := &Parser{validator: p.validator}
+	for _, f := range p.parsed {
+		other.parsed = append(other.parsed, &parsedFile{path: f.path, content: f.content, reads: filter(f)})
+	}
+
+	other.parseAll(other.parsed)
+	return other
 }
 
 // parseFiles parses the files that differ from those of the last tree.

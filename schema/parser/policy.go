@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
@@ -62,20 +63,32 @@ func (c *conversion) policy(spec *syntax.Node) *schema.NetworkPolicy {
 	out.Ingress.Isolates = len(types) == 0 || slices.Contains(types, "Ingress")
 	out.Egress.Isolates = len(types) == 0 && len(out.Egress.Rules) > 0 || slices.Contains(types, "Egress")
 
-	if !out.Ingress.Isolates && len(out.Ingress.Rules) > 0 {
-		c.warn("/spec/ingress", "the ingress rules have no effect, because policyTypes does not have Ingress")
-		out.Ingress.Rules = nil
-	}
-	if !out.Egress.Isolates && len(out.Egress.Rules) > 0 {
-		c.warn("/spec/egress", "the egress rules have no effect, because policyTypes does not have Egress")
-		out.Egress.Rules = nil
-	}
+	c.dropUnlistedRules(&out.Ingress, "Ingress")
+	c.dropUnlistedRules(&out.Egress, "Egress")
 
 	if len(types) == 0 && !out.Egress.Isolates && spec.Get("egress") != nil {
-		c.warn("/spec/egress", "an empty list does not restrict egress; to deny it, write policyTypes: [Ingress, Egress]")
+		c.flagUnsafe("/spec/egress", "an empty list does not restrict egress; to deny it, write policyTypes: [Ingress, Egress], "+
+			"and to allow it, remove the list")
 	}
 
 	return out
+}
+
+// dropUnlistedRules removes the rules of a direction that policyTypes lacks.
+func (c *conversion) dropUnlistedRules(r *schema.PolicyRules, direction string) {
+	if r.Isolates || len(r.Rules) == 0 {
+		return
+	}
+
+	field := strings.ToLower(direction)
+	report := c.warn
+	if (schema.PolicyRules{Isolates: true, Rules: r.Rules}).Restricts() {
+		report = c.flagUnsafe
+	}
+
+	report(syntax.Pointer("/spec").Field(field), "the %s rules have no effect, because policyTypes does not have %s; add it, or remove them",
+		field, direction)
+	r.Rules = nil
 }
 
 func (c *conversion) policyRule(rule *syntax.Node, at syntax.Pointer, peers []schema.PolicyPeer) schema.PolicyRule {

@@ -23,7 +23,7 @@ const (
 
 // The reasons why a kind is ignored that a wildcard in ignoreKinds does not silence.
 const (
-	policiesAreOff = "nothing is restricted until spec.networkPolicy of the Cluster is enforce; try audit first"
+	policiesAreOff = "nothing is restricted while spec.networkPolicy of the Cluster is off"
 	otherPolicy    = "Poplin enforces only NetworkPolicy of " + policyGroup + "/v1"
 	newerKind      = "this release does not know it (if a newer release added it, upgrade Poplin)"
 )
@@ -79,7 +79,11 @@ func isOtherPolicy(name string) bool {
 // accessRules are kinds of other projects that restrict connections, besides those of isOtherPolicy.
 var accessRules = []string{
 	"AuthorizationPolicy.security.istio.io", "AuthorizationPolicy.policy.linkerd.io",
-	"Server.policy.linkerd.io", "EgressFirewall.k8s.ovn.org",
+	"PeerAuthentication.security.istio.io", "RequestAuthentication.security.istio.io",
+	"Server.policy.linkerd.io", "ServerAuthorization.policy.linkerd.io", "ServiceIntentions.consul.hashicorp.com",
+	"MeshTrafficPermission.kuma.io", "TrafficPermission.kuma.io", "TrafficTarget.access.smi-spec.io",
+	"EgressFirewall.k8s.ovn.org", "HostEndpoint.projectcalico.org", "HostEndpoint.crd.projectcalico.org",
+	"SecurityGroupPolicy.vpcresources.k8s.aws", "IngressNodeFirewall.ingressnodefw.openshift.io",
 }
 
 // fillItemKind gives apiVersion and kind to an item of a list such as NetworkPolicyList. An API server leaves them out.
@@ -100,7 +104,9 @@ func (c *checker) silences(key ignoredKey) bool {
 
 	switch key.reason {
 	case policiesAreOff:
-		return c.acceptsUnenforced() || c.silent[kind] || c.silent[key.name]
+		// By default, a policy is unread only because of ignoreKinds, or of an error that says so.
+		isDefault := c.cluster == nil || c.cluster.cluster.NetworkPolicy == ""
+		return isDefault || c.acceptsUnenforced() || c.silent[kind] || c.silent[key.name]
 	case otherPolicy, newerKind:
 		return c.silent[key.name] || c.silent[kind] && kind != "NetworkPolicy"
 	}

@@ -89,7 +89,7 @@ func TestPoliciesOff(t *testing.T) {
 	files, _ := readCase(t, "testdata/policies-invalid.txtar")
 	files = append(files, schema.File{Path: "syntax.yaml", Content: []byte(unclosedPolicy)})
 
-	for _, cluster := range []string{base, clusterWith("networkPolicy: off"), clusterWith(`networkPolicy: "off"`)} {
+	for _, cluster := range []string{clusterWith("ignoreKinds: [NetworkPolicy]"), clusterWith("networkPolicy: off"), clusterWith(`networkPolicy: "off"`)} {
 		files[0].Content = []byte(cluster)
 
 		config, diagnostics := newParser(t).Parse(files)
@@ -101,15 +101,15 @@ func TestPoliciesOff(t *testing.T) {
 
 func TestUnenforcedPolicies(t *testing.T) {
 	for fields, want := range map[string]int{
-		"networkPolicy: off":                                 2,
-		"networkPolicy: audit":                               2,
-		"networkPolicy: enforce":                             0,
-		`ignoreKinds: ["*"]`:                                 2,
-		`networkPolicy: audit, ignoreKinds: ["*"]`:           2,
-		"ignoreKinds: [NetworkPolicy.example.com]":           2,
-		"ignoreKinds: [NetworkPolicy]":                       0,
-		"ignoreKinds: [NetworkPolicy.networking.k8s.io]":     0,
-		"networkPolicy: audit, ignoreKinds: [NetworkPolicy]": 0,
+		"networkPolicy: off":                                           2,
+		"networkPolicy: audit":                                         2,
+		"networkPolicy: enforce":                                       0,
+		`networkPolicy: off, ignoreKinds: ["*"]`:                       2,
+		`networkPolicy: audit, ignoreKinds: ["*"]`:                     2,
+		"networkPolicy: off, ignoreKinds: [NetworkPolicy.example.com]": 2,
+		"ignoreKinds: [NetworkPolicy]":                                 0,
+		"ignoreKinds: [NetworkPolicy.networking.k8s.io]":               0,
+		"networkPolicy: audit, ignoreKinds: [NetworkPolicy]":           0,
 	} {
 		tree := map[string]string{"cluster.yaml": clusterWith(fields), "p.yaml": policyText("a", "") + policyText("b", "")}
 		config, diagnostics := newParser(t).Parse(filesOf(tree))

@@ -261,7 +261,7 @@ func (c *conversion) external(spec *syntax.Node, out *serviceDraft) {
 	}
 	for field, written := range map[string]bool{
 		"loadBalancerClass":        spec.String("loadBalancerClass") != "",
-		"loadBalancerSourceRanges": len(v.SourceRanges) > 0, "allocateLoadBalancerNodePorts": !allocate,
+		"loadBalancerSourceRanges": len(v.SourceRanges) > 0 && !out.isExposed(), "allocateLoadBalancerNodePorts": !allocate,
 	} {
 		if written {
 			c.refuse(syntax.Pointer("/spec").Field(field), "%s requires type: LoadBalancer, but the type is %s", field, v.Type)

@@ -21,7 +21,7 @@ type serviceCompleter struct {
 }
 
 // completeService applies the settings of a Cluster to a service.
-func (doc *document) completeService(cluster *schema.Cluster) {
+func (doc *document) completeService(cluster *schema.Cluster, nodes []*document) {
 	s := &serviceCompleter{completed: doc.completed, doc: doc, draft: doc.draft, cluster: cluster}
 	service := s.draft.service
 	service.Ports = slices.Clone(service.Ports)
@@ -41,6 +41,10 @@ func (doc *document) completeService(cluster *schema.Cluster) {
 	}
 	if service.Type == schema.LoadBalancer {
 		s.loadBalancerIPs()
+	}
+	if service.ClosedBy != "" {
+		s.closeToOutside(nodes)
+	} else {
 		s.sourceRanges()
 	}
 }

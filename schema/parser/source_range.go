@@ -1,6 +1,7 @@
 package parser
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -28,9 +29,9 @@ func (c *conversion) sourceRanges(spec *syntax.Node, out *serviceDraft) {
 
 	switch annotation := strings.TrimSpace(c.root.Get("metadata").Get("annotations").String(sourceRangesKey)); {
 	case annotation == "":
-	case out.service.Type != schema.LoadBalancer:
-		c.warn(sourceRangesAnnotation, "this annotation restricts nothing: like loadBalancerSourceRanges, "+
-			"it requires type: LoadBalancer, but the type is %s", out.service.Type)
+	case !out.isExposed():
+		c.warn(sourceRangesAnnotation, "this annotation restricts nothing: it is for node ports, external IPs and load balancers, "+
+			"and the Service has none; NetworkPolicy restricts the clients of a cluster IP")
 	case len(ranges) > 0:
 		c.warn(sourceRangesAnnotation, "this annotation has no effect, because spec.loadBalancerSourceRanges takes precedence")
 	default:
@@ -39,7 +40,60 @@ func (c *conversion) sourceRanges(spec *syntax.Node, out *serviceDraft) {
 	}
 
 	out.service.SourceRanges = schema.Outermost(ranges)
+	c.foreignRestriction(out)
 }
+
+// isExposed reports whether the service has a frontend for clients outside of the cluster.
+func (d *serviceDraft) isExposed() bool {
+	return d.service.Type == schema.NodePort || d.service.Type == schema.LoadBalancer || len(d.service.ExternalIPs) > 0
+}
+
+// invertRangesKey is the annotation with which Cilium denies the source ranges, and admits all other clients.
+const invertRangesKey = "service.cilium.io/src-ranges-policy"
+
+// foreignRestriction closes a service to the outside if it asks for a restriction that Poplin lacks, and has no source ranges
+// in its place. Templates sometimes put the annotations of clouds among the labels.
+func (c *conversion) foreignRestriction(out *serviceDraft) {
+	metadata := c.root.Get("metadata")
+	isInverted := strings.EqualFold(metadata.Get("annotations").String(invertRangesKey), "deny")
+	if !out.isExposed() || len(out.service.SourceRanges) > 0 && !isInverted {
+		return
+	}
+
+	for _, field := range []string{"annotations", "labels"} {
+		values := metadata.Strings(field)
+
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			isForeign := key != sourceRangesKey && !strings.HasPrefix(key, annotationPrefix)
+			if field == "labels" {
+				isForeign = strings.HasPrefix(key, "service.beta.kubernetes.io/")
+			}
+			if !isForeign || !restrictsAccess(key, values[key]) {
+				continue
+			}
+
+			out.service.ClosedBy = abbreviate(key)
+			c.warnUnapplied(syntax.Pointer("/metadata").Field(field, key), "Poplin lacks this restriction, so only pods and nodes reach "+
+				"the Service; remove it, and list the clients in spec.loadBalancerSourceRanges of a LoadBalancer or NodePort")
+			return
+		}
+	}
+}
+
+// closeToOutside gives a service with ClosedBy the ranges of the pods and the addresses of the nodes as its only clients.
+func (s *serviceCompleter) closeToOutside(nodes []*document) {
+	ranges := slices.Clone(s.cluster.PodCIDRs)
+	for _, doc := range nodes {
+		for _, a := range doc.node.Addresses {
+			ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))
+		}
+	}
+
+	s.service.SourceRanges = schema.Outermost(ranges)
+}
+
+// isClosed reports whether the document is a service whose source ranges follow the Nodes.
+func (doc *document) isClosed() bool { return doc.draft != nil && doc.draft.service.ClosedBy != "" }
 
 // annotatedRanges reads the annotation. Saved revisions may have any value in it, so a mistake is no error.
 // It must not open the service either: the result is never empty.
@@ -84,19 +138,27 @@ var restrictingWords = []string{
 	"-internal", "/internal", "-private", "disable-public",
 }
 
+// harmlessWords are in the names of annotations that have one of restrictingWords, but leave the public address open.
+var harmlessWords = []string{
+	"use-private-ip", "disable-private-ingress", "private-ipv4-addresses", "manage-backend-security-group", "internal-traffic-policy",
+}
+
 // restrictsAccess reports whether a foreign annotation seems to keep clients out.
 func restrictsAccess(key, value string) bool {
 	key = strings.ToLower(key)
 	value = strings.ToLower(value)
-	if value == "" || value == "false" {
+	prefix, _, _ := strings.Cut(key, "/")
+	has := func(word string) bool { return strings.Contains(key, word) }
+
+	isOff := slices.Contains([]string{"", "false", "off", "no", "0", "none", "disabled", "all-unauthenticated"}, value)
+	if isOff || toolPrefix().MatchString(prefix) || slices.ContainsFunc(harmlessWords, has) {
 		return false
 	}
 
 	// Such as aws-load-balancer-scheme: internal.
-	isAboutBalancer := strings.Contains(key, "balancer")
-	if isAboutBalancer && (value == "internal" || value == "intranet" || value == "private") {
+	if has("balancer") && (value == "internal" || value == "intranet" || value == "private") {
 		return true
 	}
 
-	return slices.ContainsFunc(restrictingWords, func(word string) bool { return strings.Contains(key, word) })
+	return slices.ContainsFunc(restrictingWords, has)
 }

@@ -90,17 +90,13 @@ func (f *parsedFile) mentionsLists() bool {
 
 // checkWithout checks the tree again, without the lists of some kinds and those of some files. paths is sorted.
 func (p *Parser) checkWithout(kinds, paths []string) *checker {
-	other := Parser{validator: p.validator}
-	for _, f := range p.parsed {
-		file := &parsedFile{path: f.path, content: f.content, reads: kindFilter{skipped: slices.Concat(kinds, p.skipped)}}
+	return p.parseAgain(func(f *parsedFile) kindFilter {
+		skipped := kinds
 		if _, found := slices.BinarySearch(paths, f.path); found {
-			file.reads.skipped = slices.Concat(formerlyForeign, p.skipped)
+			skipped = formerlyForeign
 		}
-		other.parsed = append(other.parsed, file)
-	}
-
-	other.parseAll(other.parsed)
-	return other.checkAll()
+		return kindFilter{barred: f.reads.barred, skipped: slices.Concat(skipped, f.reads.skipped)}
+	}).checkAll()
 }
 
 // asListWarnings returns the errors among the diagnostics as warnings.

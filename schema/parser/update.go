@@ -38,6 +38,9 @@ func (c *checker) update(files []*parsedFile, changed change[*parsedFile]) bool 
 	if c.hasRepeats && (d.policies.any() || d.namespaces.any()) {
 		return false // the lists lack the repeated documents
 	}
+	if d.nodes.any() && slices.ContainsFunc(c.services, (*document).isClosed) {
+		return false
+	}
 
 	config := *c.config
 	config.ByKind, config.Ignored = maps.Clone(config.ByKind), maps.Clone(config.Ignored)
@@ -75,10 +78,10 @@ func (c *checker) update(files []*parsedFile, changed change[*parsedFile]) bool 
 func (c *checker) apply(d *changes) (moved []*document) {
 	key := clusterKey(c.config.Cluster)
 	completed := slices.Concat(d.nodes.added, d.subnets.added, d.services.added, d.slices.added)
-	for _, doc := range completed {
-		doc.complete(c.config.Cluster, key)
-	}
 	c.nodes = d.nodes.applyInPlace(c.nodes, compareDocuments)
+	for _, doc := range completed {
+		doc.complete(c.config.Cluster, key, c.nodes)
+	}
 	c.subnets = d.subnets.applyInPlace(c.subnets, compareDocuments)
 	c.selectNodes(d)
 	c.pods = d.pods.applyInPlace(c.pods, compareDocuments)

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Plan lists the changes that a node would make.
@@ -22,6 +23,8 @@ type Plan struct {
 	Consequences []planner.Consequence `json:"consequences,omitempty"`
 	Operations   []Operation           `json:"operations"`
 	Summary      reconciler.Summary    `json:"summary"`
+	// Errors say what the revision leaves open without asking for that. They fail the plan, although nodes can run it.
+	Errors schema.Diagnostics `json:"errors,omitempty"`
 	// HeldBack says why the revision must be acknowledged first.
 	HeldBack string `json:"heldBack,omitempty"`
 	// Rollout says how nodes apply a change in a cluster with spec.rollout: "at once", "on probation" or "forced".

@@ -114,7 +114,7 @@ func missingInState(in planner.Inputs, current, next *schema.Config) []string {
 	}
 
 	isEnforced := func(c *schema.Config) bool {
-		return compile.Isolates(c) && c.Cluster.NetworkPolicy == schema.PolicyEnforce
+		return compile.Isolates(c) && c.PolicyMode() == schema.PolicyEnforce
 	}
 	needsMore := compile.Isolates(next) && !compile.Isolates(current) || isEnforced(next) && !isEnforced(current)
 	if needsMore && slices.Contains(next.Cluster.RuntimePods, schema.Docker) {

@@ -288,8 +288,8 @@ func changedDocuments(before, after *schema.Config) []changes.Kind {
 	if (len(before.Cluster.Ingress.Classes) == 0) != (len(after.Cluster.Ingress.Classes) == 0) {
 		kinds = slices.DeleteFunc(kinds, func(k changes.Kind) bool { return k.Kind == "Ingress" })
 	}
-	if before.Cluster.NetworkPolicy.Active() == after.Cluster.NetworkPolicy.Active() {
+	if before.PolicyMode().Active() == after.PolicyMode().Active() {
 		return kinds
 	}
-	return slices.DeleteFunc(kinds, func(k changes.Kind) bool { return k.Kind == "NetworkPolicy" || k.Kind == "Namespace" })
+	return slices.DeleteFunc(kinds, func(k changes.Kind) bool { return k.Kind == "NetworkPolicy" })
 }

@@ -95,7 +95,7 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 // A peer that lacks a forward would not apply the egress policies for its device. So `run --once` assumes nothing if any is enforced.
 func assumeForwards(in Inputs, peers []record.Peer) []record.Problem {
 	c := in.Revision.Config
-	limitsEgress := c.Cluster.NetworkPolicy == schema.PolicyEnforce &&
+	limitsEgress := c.PolicyMode() == schema.PolicyEnforce &&
 		slices.ContainsFunc(c.Policies, func(p *schema.NetworkPolicy) bool { return p.Egress.Isolates })
 	isOwnDevice := func(e schema.SliceEndpoint) bool {
 		return e.NodeName == in.Node && !view.Owns(c.Cluster.PodCIDRs, e.Address)

@@ -95,7 +95,7 @@ func (x *selectorIndex) labelsOf(p record.Pod, sameRevision bool) map[string]str
 	// OtherValue may stand for a value that only this node's revision names. A digest tells, if there is one.
 	for key, value := range p.Labels {
 		if value == policy.OtherValue && !sameRevision {
-			set(key, policy.UnknownValue)
+			set(key, schema.UnknownValue)
 		}
 	}
 

@@ -75,7 +75,7 @@ func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 	case "clientCIDRs":
 		return !changes.Covers(after.ClientCIDRs, before.ClientCIDRs)
 	case "guardedLinks":
-		return after.GuardedLinks == schema.GuardUplinks
+		return after.GuardsUplinks()
 	case "metadataAccess":
 		return !after.MetadataAccess
 	case "runtimePods":
@@ -205,13 +205,13 @@ func accessSettings(c *schema.Cluster) []setting {
 		{"clientCIDRs", contract.ListText(c.ClientCIDRs), topology, contract.Either(len(c.ClientCIDRs) > 0,
 			"of the hosts outside of the cluster, only these may connect to pods and cluster IPs",
 			"hosts outside of the cluster may not connect to pods and cluster IPs")},
-		{"guardedLinks", cmp.Or(string(c.GuardedLinks), unset), topology, contract.Either(c.GuardedLinks == schema.GuardUplinks,
+		{"guardedLinks", string(cmp.Or(c.GuardedLinks, schema.GuardUplinks)), topology, contract.Either(c.GuardsUplinks(),
 			"hosts on any uplink of a node cannot reach pods, cluster IPs or networks behind it",
 			"hosts on other links than the underlay can reach pods, cluster IPs and networks behind a node")},
 		{"metadataAccess", fmt.Sprint(c.MetadataAccess), topology, contract.Either(c.MetadataAccess,
 			"pods can get the credentials of their node from the cloud's metadata service",
 			"pods cannot reach the cloud's metadata service")},
-		policySetting(cmp.Or(c.NetworkPolicy, schema.PolicyOff)),
+		policySetting(cmp.Or(c.NetworkPolicy, schema.PolicyEnforce)),
 	}
 }
 

@@ -173,7 +173,7 @@ func (p PacketExplainer) answer(rules *policy.Rules, q policyQuestion) api.Polic
 		Direction: q.direction.String(), End: q.own.PacketEnd, Verdict: verdictAllowed, FromDocuments: q.own.Node != p.Inputs.Node,
 	}
 	denied, words := verdictDenied, "denied"
-	if p.Inputs.Revision.Config.Cluster.NetworkPolicy == schema.PolicyAudit {
+	if p.Inputs.Revision.Config.PolicyMode() == schema.PolicyAudit {
 		denied, words = verdictAudited, "would be denied"
 	}
 

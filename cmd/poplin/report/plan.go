@@ -73,7 +73,7 @@ func Plan(in PlanInput) (api.Plan, error) {
 		APIVersion: api.APIVersion, Kind: "Plan", Node: inputs.Node, Revision: next.ID, From: in.Current.ID,
 		Consequences: planner.Consequences(in.Current.Config, next.Config, in.Result, result),
 		Operations:   api.Operations(ops), Summary: ops.Summary(result.State),
-		HeldBack: decision.HeldBack(), Rollout: rolloutOf(node, documents, decision),
+		Errors: documents.Config.Unsafe, HeldBack: decision.HeldBack(), Rollout: rolloutOf(node, documents, decision),
 		Withheld: withheld, Problems: append(misfits(in.Next), result.Problems...),
 		Notes: append(planNotes(in.Current, inputs, result), unknownOfPeers(in.Current, in.Next, result)...),
 	}

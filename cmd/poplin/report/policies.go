@@ -17,7 +17,7 @@ import (
 func Policies(snap rounds.Snapshot) api.Policies {
 	c := snap.Inputs.Revision.Config
 	out := api.Policies{
-		APIVersion: api.APIVersion, Kind: "Policies", Node: snap.Inputs.Node, Mode: cmp.Or(c.Cluster.NetworkPolicy, schema.PolicyOff),
+		APIVersion: api.APIVersion, Kind: "Policies", Node: snap.Inputs.Node, Mode: c.PolicyMode(),
 		Policies: []api.Policy{}, Denials: []api.Denial{},
 	}
 
@@ -45,15 +45,19 @@ func policyReference(snap rounds.Snapshot, p *schema.NetworkPolicy, place schema
 	return api.PolicyReference{Namespace: p.Namespace, Name: p.Meta.Name.Name, Origin: originOf(snap, place)}
 }
 
-// summarizePolicies returns nil unless policies are active.
+// summarizePolicies returns nil unless the Cluster names an active mode, or has policies by default.
 func summarizePolicies(snap rounds.Snapshot) *api.PolicySummary {
-	if snap.Inputs.Revision == nil || !snap.Inputs.Revision.Config.Cluster.NetworkPolicy.Active() {
+	if snap.Inputs.Revision == nil {
 		return nil
 	}
 
 	c := snap.Inputs.Revision.Config
+	if !c.Cluster.NetworkPolicy.Active() && len(c.Policies) == 0 {
+		return nil
+	}
+
 	rules := policy.NewRules(c)
-	out := &api.PolicySummary{Mode: c.Cluster.NetworkPolicy, Policies: len(c.Policies)}
+	out := &api.PolicySummary{Mode: c.PolicyMode(), Policies: len(c.Policies)}
 	for _, pod := range c.PodsOn(snap.Inputs.Node) {
 		if len(rules.Isolating(policy.Ingress, pod)) > 0 || len(rules.Isolating(policy.Egress, pod)) > 0 {
 			out.IsolatedPods++
@@ -97,7 +101,7 @@ func isolationNotes(c *schema.Config, s *schema.Service) []string {
 
 	slices.Sort(names)
 	effect := "accept"
-	if c.Cluster.NetworkPolicy == schema.PolicyAudit {
+	if c.PolicyMode() == schema.PolicyAudit {
 		effect = "would accept"
 	}
 	return []string{fmt.Sprintf("endpoints %s only the clients that NetworkPolicy allows: %s; check a client with `poplin explain packet`",

@@ -24,7 +24,7 @@ import (
 func collectProblems(docs revision.State, snap rounds.Snapshot, peers []api.Peer) []record.Problem {
 	return slices.Concat(unlistedNode(docs.Current, snap), tooOldPeers(peers), documentProblems(docs), roundProblems(snap.LastRound),
 		snap.Inputs.Members.Problems, snap.Result.Problems,
-		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
+		unsafeDocuments(docs.Current), unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
 		failedPeers(peers, snap.Inputs.Members, silenceRemediesOf(docs.Current, snap.Inputs.Node)))
 }
 
@@ -92,13 +92,29 @@ func documentProblems(docs revision.State) []record.Problem {
 	return out
 }
 
+// unsafeDocuments reports the errors with which the node runs a revision. r may be nil.
+func unsafeDocuments(r *revision.Revision) []record.Problem {
+	if r == nil || len(r.Config.Unsafe) == 0 {
+		return nil
+	}
+
+	what := r.Config.Unsafe[0].WithoutSeverity()
+	if more := r.Config.Unsafe.Errors() - 1; more > 0 {
+		what += fmt.Sprintf(" (and %s)", schema.Plural(more, "more error"))
+	}
+	return []record.Problem{{
+		Code: "documents-unsafe", Subject: "documents", What: what,
+		Remedy: "correct the documents; `poplin validate DIR` shows all errors; meanwhile, other commits still apply",
+	}}
+}
+
 // unenforcedPolicies reports NetworkPolicy documents that restrict nothing. r may be nil.
 func unenforcedPolicies(r *revision.Revision) []record.Problem {
 	if r == nil || r.Config.Unenforced == 0 {
 		return nil
 	}
 
-	mode := cmp.Or(r.Config.Cluster.NetworkPolicy, schema.PolicyOff)
+	mode := r.Config.PolicyMode()
 	next := "set it to audit, and later to enforce"
 	if mode == schema.PolicyAudit {
 		next = "check the denials in `poplin status policies`, then set it to enforce"

@@ -61,7 +61,7 @@ func TestUnappliedDocuments(t *testing.T) {
 		{"list.yaml", list("80"), ""},
 		{"web.yaml", balancer(strings.Repeat("office", 200)), "documents-not-applied"},
 		{"web.yaml", balancer("10.0.0.0/8"), ""},
-		{"kustomization.yaml", "namespace: shop", "documents-not-applied"},
+		{"kustomization.yaml", "resources: [../policies]", "documents-not-applied"},
 		{"kustomization.yaml", "resources: []", ""},
 	} {
 		config, diagnostics := p.Parse([]schema.File{cluster, {Path: test.path, Content: []byte(test.content)}})

@@ -76,14 +76,14 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 		f.source.Problem = fmt.Sprintf("%v: there are no documents in %s", source.ErrEmpty, tree.Resolved)
 		return false
 	}
-	if diagnostics.Errors() > 0 {
+	if config == nil {
 		return f.reject(tree, diagnostics)
 	}
 
 	next := &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now(), Offered: started}
 	switch decision := f.decide(next); {
 	case len(decision.Errors) > 0:
-		f.reject(tree, append(diagnostics, decision.Errors...))
+		f.reject(tree, append(decision.Errors, diagnostics...))
 	case decision.HeldBack() != "":
 		f.hold(&heldRevision{Decision: decision, next: next, tree: tree})
 	default:

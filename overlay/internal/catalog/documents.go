@@ -24,6 +24,12 @@ var documentProblems = []Problem{
 			"bring it there.",
 	},
 	{
+		Code: "documents-unsafe", Level: Critical,
+		Meaning: "The running revision [leaves something open](reference/manifests.md#restrictions-of-access) without asking for that, " +
+			"for example by a restriction that has no effect. Commits still apply.",
+		Remedy: "Correct the documents. `poplin validate DIR` shows all errors, each with the line that accepts the open behaviour.",
+	},
+	{
 		Code: "policy-rolled-back", Level: Warning,
 		Meaning: "Changes of policies wait behind a change that is rolled back or blocked.",
 		Remedy:  "Revert only the change of the network. Changes of NetworkPolicy documents alone apply at once.",
@@ -46,8 +52,8 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "documents-not-applied", Level: Warning,
-		Meaning: "A kustomization is not applied, a source-range annotation has no valid range, or an earlier release has accepted " +
-			"an invalid Project.",
+		Meaning: "A kustomization adds documents that the node lacks, an annotation closes a Service to the outside, or an earlier " +
+			"release has accepted an invalid Project.",
 		Remedy: "Correct the files. `poplin validate DIR` shows all warnings.",
 	},
 	{

@@ -121,11 +121,6 @@ var hostProblems = []Problem{
 			"nodes.",
 	},
 	{
-		Code: "link-unguarded", Level: Warning,
-		Meaning: "An uplink is [open to other hosts](reference/security.md#guarded-links).",
-		Remedy:  "Set `spec.guardedLinks` in the Cluster: `uplinks` guards the link, and `underlay` leaves it open.",
-	},
-	{
 		Code: "bridge-routed", Level: Warning,
 		Meaning: "In the last hour, hosts on a [guarded bridge](reference/security.md#guarded-links) have used the node as a router.",
 		Remedy: "If that is intended, list them in `spec.clientCIDRs`, or enable forwarding in `/etc/sysctl.d`. Both also open the " +

@@ -2,6 +2,7 @@
 // both call [Node.Decide], so they agree if they have the same inputs.
 //
 //	guards.go        changes of the documents that are usually accidents, with the guards of subjects.Rules
+//	unsafe.go        new errors of documents that leave something open
 //	revocations.go   which removals apply although their revision is held back
 //	hostcheck/       what only this node can know: its sockets, routes and containers
 //	hostfit/         compares documents with the facts of a host, which hostfacts/ reads

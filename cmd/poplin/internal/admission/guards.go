@@ -29,14 +29,15 @@ func checkLosses(before, after *schema.Config) string {
 		checkRoster(before, after), checkNumbers(before, after), checkSubjects(before, after, false))
 }
 
-// checkRestrictions returns the first reason of a subject why a mistake lets more clients in.
-func checkRestrictions(before, after *schema.Config) (reason string) {
+// checkRestrictions returns the reasons why a mistake lets more clients in: an unsafe document, and the first of a subject.
+func checkRestrictions(before, after *schema.Config) string {
+	reason := ""
 	for _, rules := range subjects.Rules {
 		if reason == "" && rules.CheckAccess != nil {
 			reason = rules.CheckAccess(before, after)
 		}
 	}
-	return reason
+	return joinReasons(checkUnsafe(before, after), reason)
 }
 
 // checkLimits returns the first reason of a subject why a revision removes too much.

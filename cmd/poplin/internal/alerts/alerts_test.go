@@ -79,7 +79,7 @@ func problem(code record.ProblemCode, subject string) record.Problem {
 func TestEachProblemOfTheClusterOnce(t *testing.T) {
 	f := newFixture(t)
 	f.status.Problems = []record.Problem{
-		problem("revision-blocked", "revision r2"), problem("sync-stale", "documents"), problem("link-unguarded", "host"),
+		problem("revision-blocked", "revision r2"), problem("sync-stale", "documents"), problem("pings-ignored", "host"),
 	}
 	f.addPeer(t, "beta", problem("conntrack-full", "host"), problem("revision-held-back", "revision r2"), problem("cut-off", "peers"))
 	f.addPeer(t, "gamma", problem("conntrack-full", "host"), problem("sync-stale", "documents"), problem("policy-denials", "pod a/b"))
@@ -166,7 +166,7 @@ func TestOnlyAlertsArePublished(t *testing.T) {
 	if next := f.publish(p, problem("conflict", "host")); len(next.Problems) != 2 {
 		t.Errorf("a new problem was not published: %+v", next)
 	}
-	if last := f.publish(problem("link-unguarded", "host")); last != nil {
+	if last := f.publish(problem("pings-ignored", "host")); last != nil {
 		t.Errorf("a node without serious problems publishes %+v", last)
 	}
 }

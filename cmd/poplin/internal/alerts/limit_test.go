@@ -100,7 +100,7 @@ func TestAlertOfALaterRelease(t *testing.T) {
 
 func TestWarningOfSeveralNodesIsListedOnce(t *testing.T) {
 	f := newFixture(t)
-	long := problem("link-unguarded", "host")
+	long := problem("pings-ignored", "host")
 	long.What = strings.Repeat("long ", 100)
 	f.publish(long)
 	peer, member := f.addPeer(t, "beta", long)

@@ -231,7 +231,7 @@ func TestAddAndPlanNameThePoliciesOfAClient(t *testing.T) {
 		{"enforce", "ada -l team=dev", "limited by NetworkPolicy default/developers"},
 		{"enforce", "ada -l team=dve", "no egress policy in the namespace default selects it"},
 		{"enforce", "shop/ada -l team=dev", "no egress policy in the namespace shop selects it"},
-		{"audit", "ada -l team=dev", "the Cluster lacks networkPolicy: enforce"},
+		{"audit", "ada -l team=dev", "the Cluster does not enforce policies"},
 	} {
 		before, after := clientTree(t, "10.244.1.0/24"), t.TempDir()
 		content, err := os.ReadFile(filepath.Join(before, "all.yaml"))

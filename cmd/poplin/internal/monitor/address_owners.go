@@ -65,7 +65,7 @@ func (o *AddressOwners) Finish(snap rounds.Snapshot) {
 	}
 
 	var pods map[string][]record.Pod
-	if c, v := snap.Inputs.Revision.Config, snap.Result.View; c.Cluster.NetworkPolicy == schema.PolicyEnforce && len(c.Policies) > 0 {
+	if c, v := snap.Inputs.Revision.Config, snap.Result.View; c.PolicyMode() == schema.PolicyEnforce && len(c.Policies) > 0 {
 		pods = map[string][]record.Pod{v.Self.Name: planner.PublishedPods(snap.Inputs, v.Self.Pods)}
 		for _, p := range v.Peers {
 			pods[p.Name] = podsInSubnets(p)

@@ -2,7 +2,6 @@
 package changes
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"net/netip"
@@ -52,9 +51,14 @@ func Nodes(before, after *schema.Config) Kind {
 }
 
 func policyKinds(before, after *schema.Config) []Kind {
+	was, is := before.Namespaces, after.Namespaces
+	if before.HasUnreadNamespaces() || after.HasUnreadNamespaces() {
+		was, is = nil, nil
+	}
+
 	return []Kind{
 		compare("NetworkPolicy", before.Policies, after.Policies, func(d *schema.NetworkPolicy) schema.Name { return d.Meta.Name }),
-		compare("Namespace", before.Namespaces, after.Namespaces, func(d *schema.Namespace) schema.Name { return d.Meta.Name }),
+		compare("Namespace", was, is, func(d *schema.Namespace) schema.Name { return d.Meta.Name }),
 	}
 }
 
@@ -62,7 +66,7 @@ func policyKinds(before, after *schema.Config) []Kind {
 func Policies(before, after *schema.Config) []string {
 	var out []string
 
-	was, is := cmp.Or(before.Cluster.NetworkPolicy, schema.PolicyOff), cmp.Or(after.Cluster.NetworkPolicy, schema.PolicyOff)
+	was, is := before.PolicyMode(), after.PolicyMode()
 	if was != is {
 		out = append(out, fmt.Sprintf("networkPolicy: %s instead of %s", is, was))
 	}

@@ -27,7 +27,8 @@ func TestPolicies(t *testing.T) {
 		want  []string
 	}{
 		{config(schema.PolicyEnforce, policy("a", 7), policy("b", 9)), nil},
-		{config(""), []string{"networkPolicy: off instead of enforce"}},
+		{config(schema.PolicyOff), []string{"networkPolicy: off instead of enforce"}},
+		{config("", policy("a", 1)), []string{"removal of NetworkPolicy shop/b"}},
 		{config(schema.PolicyAudit, closed, policy("c", 1)), []string{
 			"networkPolicy: audit instead of enforce",
 			"new NetworkPolicy shop/c", "change of NetworkPolicy shop/b", "removal of NetworkPolicy shop/a",

@@ -92,7 +92,7 @@ func (c *Check) checkPolicies(current, next *schema.Config) error {
 
 	// A node that is beyond the limits already may follow a revision that is a step back. The
 	// step from audit to enforce is none: it would close the isolated pods.
-	closesPods := next.Cluster.NetworkPolicy == schema.PolicyEnforce && current.Cluster.NetworkPolicy != schema.PolicyEnforce
+	closesPods := next.PolicyMode() == schema.PolicyEnforce && current.PolicyMode() != schema.PolicyEnforce
 	if err != nil && !closesPods && c.checkSize(current, in) != nil {
 		return nil
 	}

@@ -44,7 +44,7 @@ func (c *checker) isGuarded(link string) bool {
 	if !c.hasUnderlay { // any uplink may be the underlay
 		return isUplink
 	}
-	return c.isUnderlay(link) || isUplink && c.cluster.GuardedLinks == schema.GuardUplinks
+	return c.isUnderlay(link) || isUplink && c.cluster.GuardsUplinks()
 }
 
 // precedesMain reports whether all packets for a network use its table before the one with Poplin's routes.

@@ -66,7 +66,7 @@ func TestWhatTheHostKeeps(t *testing.T) {
 		"nameserver there":      {host: all(link("br0", "10.244.1.65/28"), nameserver), want: kept},
 		"source there":          {host: all(link("br0", "10.244.1.65/28"), source), want: kept + " held"},
 		"nobody claims it":      {host: link("br0", "10.244.77.1/24"), documents: pinned, want: kept},
-		"card that is open":     {host: all(link("eth1", "10.244.1.65/28"), card), want: kept},
+		"card that is open":     {host: all(link("eth1", "10.244.1.65/28"), card), cluster: "guardedLinks: underlay", want: kept},
 		"address in pod range":  {host: onLoopback("10.244.9.9/32"), want: kept},
 		"address among Service": {host: onLoopback("10.96.9.9/32"), want: kept},
 		"table before main": {
@@ -81,7 +81,7 @@ func TestWhatTheHostKeeps(t *testing.T) {
 		"a node has it":         {host: link("br0", "10.244.2.1/24"), documents: pinned, want: taken},
 		"address of the bridge": {host: onLink("10.244.1.1/32", "veth0"), documents: pinned, want: taken},
 		"through the underlay":  {host: onLink("10.244.1.77/32", "eth0"), want: taken},
-		"card that is guarded":  {host: all(link("eth1", "10.244.1.65/28"), card), cluster: "guardedLinks: uplinks", want: taken},
+		"card that is guarded":  {host: all(link("eth1", "10.244.1.65/28"), card), want: taken},
 		"route among Services":  {host: onLink("10.96.1.77/32", "veth0"), want: taken},
 
 		"pool on loopback": {host: onLoopback("192.0.2.251/32"), documents: pool + "ports: [{port: 80}]}}"},

@@ -6,6 +6,7 @@
 //	projects.go compares the files of Projects, also for the plan of a node
 //	data.go     finds the data that services of Projects would lack or share
 //	ports.go    finds the published ports of Projects that a firewall closes
+//	upgrade.go  compares what two releases make of the same documents
 //	state.go    moves the state of a node to the base, which adds containers and a host
 package review
 
@@ -154,7 +155,7 @@ func (c *Change) noteWarnings(before, after schema.Diagnostics) {
 		known[key{d.Object, d.Message}] = true
 	}
 
-	added := slices.DeleteFunc(after, func(d schema.Diagnostic) bool { return known[key{d.Object, d.Message}] })
+	added := slices.DeleteFunc(after, func(d schema.Diagnostic) bool { return d.Severity == schema.Error || known[key{d.Object, d.Message}] })
 	for _, d := range added[:min(len(added), maxWarnings)] {
 		c.notes = append(c.notes, strings.Replace(d.String(), "warning: ", "", 1))
 	}
@@ -165,7 +166,7 @@ func (c *Change) noteWarnings(before, after schema.Diagnostics) {
 
 // Plan returns what follows from the documents alone. It has no node, and no operations.
 func (c *Change) Plan() api.Plan {
-	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}}
+	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}, Errors: c.next.Config.Unsafe}
 
 	if c.base == nil {
 		p.Consequences = firstConsequences(c.next.Config)

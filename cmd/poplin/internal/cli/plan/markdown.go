@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // maxLine limits a line of a comment, in characters. With MaxConsequences, it keeps the comment below the limits of forges.
@@ -32,6 +33,7 @@ func WriteMarkdown(w io.Writer, p api.Plan, verbose bool) error {
 		problems = append(problems, c.What+"; "+c.Remedy)
 	}
 
+	writeList(&b, "Errors", lists.Map(p.Errors, schema.Diagnostic.String), verbose)
 	for _, s := range sectionsOf(p.Consequences, verbose) {
 		writeList(&b, s.title, s.lines, true)
 	}

@@ -38,6 +38,9 @@ With --base, DIR is compared with another directory, or with a commit of its
 repository. That needs no node and no privileges, and shows the consequences.
 --state then adds the containers of the cluster, and one host.
 
+With --upgrade, the plan says what this release closes that the one before it
+left open, and which line keeps it open. That needs no node either.
+
 Each consequence has a severity:
   harmful  an address, a port, access, a pod, a project or a node goes away
   warning  traffic takes another path, has fewer endpoints, or is newly allowed;
@@ -52,15 +55,15 @@ Each change on this host has a cause:
   drift       another program changed an object
   start       the daemon has just started
 
-The exit code is 1 if anything would change, and 3 if nodes would reject the
-documents. With --fail-on, it is 1 only if a consequence has that severity or a
+The exit code is 1 if anything would change, and 3 if the documents have
+errors. With --fail-on, it is 1 only if a consequence has that severity or a
 worse one, or if nodes would not apply the revision.`
 
 // planCommand has the flags and the argument of plan.
 type planCommand struct {
 	host                            cmdutil.HostFlags
 	output, stateFile, base, failOn string
-	verbose, exitCode               bool
+	verbose, exitCode, upgrade      bool
 
 	dir  string
 	node string // "" unless --node is given
@@ -87,6 +90,7 @@ func NewCommand(program cmdutil.Options) *cobra.Command {
 	flags.VarP(cmdutil.Choice(&p.output, "text", "json", "markdown"), "output", "o", "output format: text, json or markdown")
 	flags.StringVar(&p.stateFile, "state", "", "plan for the host whose state is in this file (written by 'poplin state')")
 	flags.StringVar(&p.base, "base", "", "compare with this commit or directory, instead of with a host")
+	flags.BoolVar(&p.upgrade, "upgrade", false, "compare with what the previous release makes of the same documents")
 	flags.BoolVarP(&p.verbose, "verbose", "v", false, "list every consequence and object")
 	flags.BoolVar(&p.exitCode, "exit-code", true, "exit with code 1 if there are changes")
 	flags.Var(cmdutil.Choice(&p.failOn, "any", string(planner.Warning), string(planner.Harmful)), "fail-on",
@@ -105,7 +109,11 @@ func (p *planCommand) run(c *cobra.Command, args []string) error {
 		return errors.New("--base needs a commit or a directory, and DIR with the new documents, as in `poplin plan --base origin/main .`")
 	}
 
-	isOffline := p.base != "" || p.stateFile != ""
+	if p.upgrade && (p.dir == "" || p.base != "" || p.stateFile != "" || cmdutil.HasHostFlag(c)) {
+		return errors.New("--upgrade needs only DIR, as in `poplin plan --upgrade .`")
+	}
+
+	isOffline := p.base != "" || p.stateFile != "" || p.upgrade
 	switch h, isRemote := cmdutil.RemoteHost(c); {
 	case isOffline && cmdutil.HasHostFlag(c):
 		return errors.New("--base and --state ask no node, so they cannot be used with --host")
@@ -123,13 +131,16 @@ func (p *planCommand) run(c *cobra.Command, args []string) error {
 	case p.output == "json":
 		err = display.WriteJSON(out, plan)
 	case p.output == "markdown":
-		err = WriteMarkdown(out, plan, p.verbose)
-	case p.base != "" && (plan.Node == "" || !p.verbose):
-		err = writeReview(out, plan, p.verbose)
+		err = WriteMarkdown(out, plan, p.verbose || p.upgrade)
+	case p.upgrade || p.base != "" && (plan.Node == "" || !p.verbose):
+		err = writeReview(out, plan, p.verbose || p.upgrade)
 	default:
 		err = Write(out, plan, p.verbose)
 	}
 
+	if err == nil && len(plan.Errors) > 0 {
+		return exit.With(exit.Invalid, fmt.Errorf("the documents have %s", schema.Plural(plan.Errors.Errors(), "error")))
+	}
 	if err == nil && p.exitCode && Fails(plan, p.failOn) {
 		return exit.Silently(exit.Differences)
 	}
@@ -176,6 +187,9 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 		read = clone.Committable(c.Context(), read)
 	}
 	tree := cmdutil.WithoutWarnings(c, read)
+	if p.upgrade {
+		return review.Upgrade(tree)
+	}
 
 	var change *review.Change
 	former := review.Former{Base: base}

@@ -62,6 +62,7 @@ func howApplied(rollout string) string {
 
 // writeFindings prints all of a plan but its operations.
 func writeFindings(w io.Writer, p api.Plan, verbose bool) {
+	p.Errors.WriteText(w, false)
 	if p.HeldBack != "" {
 		display.Printf(w, "This revision will be held back: %s. `poplin status` will then say how to go on.\n", p.HeldBack)
 	}

@@ -139,9 +139,9 @@ func (m matcher) judge(l labels) verdict {
 func (r requirement) judge(l labels) verdict {
 	value, exists := r.lookUp(l)
 	switch {
-	case !exists && !l.complete, value == policy.UnknownValue && len(r.Values) > 0:
+	case !exists && !l.complete, value == schema.UnknownValue && len(r.Values) > 0:
 		return undecided
-	case policy.Meets(r.LabelRequirement, value, exists):
+	case r.Meets(value, exists):
 		return matches
 	}
 	return fails
@@ -170,7 +170,7 @@ func (r requirement) lookUp(l labels) (value string, exists bool) {
 	}
 
 	if exists && !l.complete {
-		return policy.UnknownValue, true
+		return schema.UnknownValue, true
 	}
 	return value, exists
 }

@@ -99,7 +99,7 @@ func (s *DockerNetwork) Prepare(in planner.Inputs, result planner.Result) {
 // holdsDocker reports whether Docker's containers are held to their addresses.
 func holdsDocker(in planner.Inputs) bool {
 	c := in.Revision.Config
-	return c.Cluster.NetworkPolicy == schema.PolicyEnforce && NetworkName(c.Cluster) != "" && compile.Isolates(c) && !in.NoBridgeRules
+	return c.PolicyMode() == schema.PolicyEnforce && NetworkName(c.Cluster) != "" && compile.Isolates(c) && !in.NoBridgeRules
 }
 
 // AddTo adds to inputs what policies need to know about the containers of Docker.

@@ -59,8 +59,8 @@ func NewDenials(kernel denialSource, log *slog.Logger) *Denials {
 // Prepare notes the mode of a round, and who has which address in it.
 func (w *Denials) Prepare(in planner.Inputs, result planner.Result) {
 	cluster := in.Revision.Config.Cluster
-	if cluster.NetworkPolicy != w.currentMode() {
-		w.setMode(cluster.NetworkPolicy)
+	if mode := in.Revision.Config.PolicyMode(); mode != w.currentMode() {
+		w.setMode(mode)
 	}
 
 	w.mu.Lock()

@@ -98,7 +98,7 @@ func (w *Denials) Problems(snap rounds.Snapshot) []record.Problem {
 	var out []record.Problem
 	for _, s := range current {
 		if i := slices.IndexFunc(s.targets, v.stillDenies); i >= 0 {
-			p := describeStreak(s.targets[i], s.first, c.Cluster.NetworkPolicy)
+			p := describeStreak(s.targets[i], s.first, c.PolicyMode())
 			p.Unsure = s.last.Sub(s.first) < deniedFor
 			out = append(out, p)
 		}

@@ -145,7 +145,7 @@ func checksOf(f nft.Flow, subnets []netip.Prefix) (directions []string) {
 // passes frames between its containers unseen until policies are enforced.
 func untracked(snap rounds.Snapshot) []string {
 	c := snap.Inputs.Revision.Config
-	if snap.Result.Host.BridgeNetfilter || c.Cluster.NetworkPolicy == schema.PolicyEnforce && len(c.Policies) > 0 {
+	if snap.Result.Host.BridgeNetfilter || c.PolicyMode() == schema.PolicyEnforce && len(c.Policies) > 0 {
 		return nil
 	}
 

@@ -103,7 +103,7 @@ func (s *Survey) answer(ctx context.Context, topic string) (a surveyAnswer) {
 	}
 
 	if topic == topicDenials {
-		logged := api.Policies{Mode: c.Cluster.NetworkPolicy}
+		logged := api.Policies{Mode: c.PolicyMode()}
 		s.Denials.List(ctx, &logged)
 
 		denied, unchecked := newVerdicts(c).keepDenied(a.Open)

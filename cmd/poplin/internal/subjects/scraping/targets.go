@@ -16,7 +16,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -192,7 +191,7 @@ func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
 func matches(selector schema.LabelSelector, labels map[string]string) bool {
 	return !slices.ContainsFunc(selector, func(r schema.LabelRequirement) bool {
 		value, exists := labels[r.Key]
-		return !policy.Meets(r, value, exists)
+		return !r.Meets(value, exists)
 	})
 }
 

@@ -125,7 +125,7 @@ func (d *diagnosis) explainConnect(netns string, f ingress.Fault) (cause, remedy
 // denyingPolicies returns the policies that keep a proxy from connecting to an endpoint, and their direction.
 func (d *diagnosis) denyingPolicies(netns string, endpoint netip.AddrPort) (names []string, _ policy.Direction) {
 	proxy := d.proxyIn(netns)
-	if proxy == nil || d.config().Cluster.NetworkPolicy != schema.PolicyEnforce {
+	if proxy == nil || d.config().PolicyMode() != schema.PolicyEnforce {
 		return nil, 0
 	}
 

@@ -139,7 +139,7 @@ func misdirectedPort(c *schema.Config, class *schema.IngressClass) (*schema.Serv
 // closingPolicy returns a policy that isolates the proxies of a class, unless visitors may reach a port of one of them.
 func closingPolicy(c *schema.Config, class *schema.IngressClass, port uint16) (closing *schema.NetworkPolicy) {
 	// A trusted proxy in front may run in a pod, or on the node, which always reaches its own pods.
-	if len(c.Policies) == 0 || c.Cluster.NetworkPolicy != schema.PolicyEnforce || len(class.TrustedProxies) > 0 {
+	if len(c.Policies) == 0 || c.PolicyMode() != schema.PolicyEnforce || len(class.TrustedProxies) > 0 {
 		return nil
 	}
 

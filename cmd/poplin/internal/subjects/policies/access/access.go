@@ -90,13 +90,13 @@ func Compare(before, after Revision) []Change {
 
 // newComparison returns nil if no access can change.
 func newComparison(before, after Revision) *comparison {
-	was, will := before.Config.Cluster.NetworkPolicy, after.Config.Cluster.NetworkPolicy
-	restricted := was == schema.PolicyEnforce && len(before.Config.Policies) > 0 // poplin init writes enforce, and no policies
+	was, will := before.Config.PolicyMode(), after.Config.PolicyMode()
+	restricted := was == schema.PolicyEnforce && len(before.Config.Policies) > 0
 	c := &comparison{ports: newPortSets(), audit: will == schema.PolicyAudit && !restricted}
 
 	// While one revision enforces its policies, those that the other only audits restrict nothing.
 	inEffect := func(r Revision) *schema.Config {
-		if mode := r.Config.Cluster.NetworkPolicy; mode == schema.PolicyEnforce || mode == schema.PolicyAudit && c.audit {
+		if mode := r.Config.PolicyMode(); mode == schema.PolicyEnforce || mode == schema.PolicyAudit && c.audit {
 			return r.Config
 		}
 		return &schema.Config{}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -213,7 +212,7 @@ func (s standIns) namespacesOf(p *schema.NetworkPolicy, peer schema.PolicyPeer) 
 				if r.Key == schema.NamespaceNameLabel {
 					value, exists = name, true
 				}
-				return !policy.Meets(r, value, exists)
+				return !r.Meets(value, exists)
 			})
 		}
 		if slices.ContainsFunc(n.labels[:], matches) {

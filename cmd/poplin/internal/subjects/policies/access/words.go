@@ -212,8 +212,8 @@ func join(names []string) string {
 
 // EgressLimits returns a clause that names the policies that limit the connections of a pod, or says why none does.
 func EgressLimits(c *schema.Config, pod *schema.Pod) string {
-	if c.Cluster.NetworkPolicy != schema.PolicyEnforce {
-		return "it reaches all pods, because the Cluster lacks networkPolicy: enforce"
+	if c.PolicyMode() != schema.PolicyEnforce {
+		return "it reaches all pods, because the Cluster does not enforce policies"
 	}
 
 	names := lists.Map(policy.NewRules(c).Isolating(policy.Egress, pod), (*schema.NetworkPolicy).String)

@@ -18,11 +18,15 @@ var Rules = contract.Rules{
 
 // countRemoved counts the removed policies and Namespaces. Turning policies off removes no document.
 func countRemoved(before, after *schema.Config) int {
-	if !after.Cluster.NetworkPolicy.Active() {
+	if !after.PolicyMode().Active() {
 		return 0
 	}
 
 	policies := changes.Removed(before.Policies, after.Policies, func(p *schema.NetworkPolicy) schema.Name { return p.Meta.Name })
+	if after.HasUnreadNamespaces() {
+		return len(policies)
+	}
+
 	namespaces := changes.Removed(before.Namespaces, after.Namespaces, func(n *schema.Namespace) schema.Name { return n.Meta.Name })
 	return len(policies) + len(namespaces)
 }
@@ -31,9 +35,9 @@ func countRemoved(before, after *schema.Config) int {
 func compareAccess(c *contract.Comparison) {
 	before, after := c.Before.Config, c.After.Config
 
-	if !after.Cluster.NetworkPolicy.Active() {
+	if !after.PolicyMode().Active() {
 		compareUnreadPolicies(c, before, after)
-		if !before.Cluster.NetworkPolicy.Active() {
+		if !before.PolicyMode().Active() {
 			return
 		}
 	}
@@ -74,9 +78,7 @@ func compareAccess(c *contract.Comparison) {
 
 // compareUnreadPolicies says that policies come or go although nodes do not read them.
 func compareUnreadPolicies(c *contract.Comparison, before, after *schema.Config) {
-	const kind = "NetworkPolicy.networking.k8s.io"
-
-	if was, now := before.Ignored[kind]+len(before.Policies), after.Ignored[kind]; was != now {
+	if was, now := before.UnreadPolicies()+len(before.Policies), after.UnreadPolicies(); was != now {
 		c.Add(contract.Other, "NetworkPolicies: %d instead of %d, without effect while spec.networkPolicy of the Cluster is off", now, was)
 	}
 }

@@ -1,0 +1,39 @@
+package admission
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// checkUnsafe returns a reason if a revision adds an error to schema.Config.Unsafe. Those that the node runs with
+// already hold nothing back, also if their lines, files or messages change.
+func checkUnsafe(before, after *schema.Config) string {
+	surplus := map[string]int{}
+	known := map[string]bool{}
+	for _, d := range before.Unsafe {
+		surplus[subjectOf(d)] -= 1 + d.More
+		known[d.Message] = true
+	}
+	for _, d := range after.Unsafe {
+		surplus[subjectOf(d)] += 1 + d.More
+	}
+
+	// Several errors can have one subject. The reason should name the new one.
+	reason := ""
+	for _, d := range after.Unsafe {
+		if surplus[subjectOf(d)] <= 0 {
+			continue
+		}
+
+		reason = fmt.Sprintf("it adds an error: %s: %s", schema.Place{File: d.File, Line: d.Line}, d.Message)
+		if !known[d.Message] {
+			break
+		}
+	}
+	return reason
+}
+
+// subjectOf returns the field of a document that an error is about. An error in the syntax has only its file.
+func subjectOf(d schema.Diagnostic) string { return cmp.Or(d.Object, d.File) + " " + d.Path }

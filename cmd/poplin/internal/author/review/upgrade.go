@@ -1,0 +1,77 @@
+package review
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+)
+
+// Upgrade returns the plan for unchanged documents, from the previous release to this one. It says what closes, and which
+// line keeps that open. The previous release accepts each of these lines.
+func Upgrade(tree api.Tree) (api.Plan, error) {
+	config, diagnostics := parser.New().Parse(tree.Files)
+	if config == nil {
+		return api.Plan{}, &api.InvalidError{Diagnostics: diagnostics}
+	}
+
+	p := api.Plan{
+		APIVersion: api.APIVersion, Kind: "Plan", From: "release " + record.PreviousRelease, Revision: "this release",
+		Operations: []api.Operation{}, Errors: config.Unsafe,
+	}
+	for _, find := range closedSince050 {
+		p.Consequences = append(p.Consequences, find(config)...)
+	}
+	return p, nil
+}
+
+// closedSince050 has a function for each thing that release 0.5.0 left open.
+var closedSince050 = []func(*schema.Config) []planner.Consequence{closedUplinks, closedServices, closedByPolicies}
+
+func harmful(format string, args ...any) planner.Consequence {
+	return planner.Consequence{What: fmt.Sprintf(format, args...), Severity: planner.Harmful}
+}
+
+func closedUplinks(c *schema.Config) []planner.Consequence {
+	if c.Cluster.GuardedLinks != "" {
+		return nil
+	}
+
+	return []planner.Consequence{harmful("hosts on a node's other uplinks no longer reach pods, cluster IPs or networks behind it; "+
+		"`guardedLinks: underlay` in the Cluster (%s) keeps that open", c.Cluster.Place)}
+}
+
+// closedByPolicies also lists who loses access.
+func closedByPolicies(c *schema.Config) []planner.Consequence {
+	if c.Cluster.NetworkPolicy != "" || len(c.Policies) == 0 {
+		return nil
+	}
+
+	unread := *c
+	unread.Policies = nil
+	lost := slices.DeleteFunc(planner.CompareDocuments(&unread, c), func(x planner.Consequence) bool { return x.Access == "" })
+
+	return slices.Insert(lost, 0, harmful("nodes begin to enforce %s; `networkPolicy: audit` in the Cluster (%s) keeps all open, "+
+		"and records what they would deny", schema.Plural(len(c.Policies), "NetworkPolicy document"), c.Cluster.Place))
+}
+
+func closedServices(c *schema.Config) []planner.Consequence {
+	var out []planner.Consequence
+	for _, s := range c.Services {
+		switch {
+		case s.ClosedBy != "":
+			out = append(out, harmful("only pods and nodes reach the Service %s (%s); without its %s, it stays open", s.Name, s.Place, s.ClosedBy))
+		case len(s.SourceRanges) == 0:
+		case s.Type != schema.LoadBalancer:
+			out = append(out, harmful("the Service %s (%s) admits only its source ranges; without them, it stays open", s.Name, s.Place))
+		case len(s.ExternalIPs) > 0:
+			out = append(out, harmful("the external IPs of the Service %s (%s) admit only its source ranges; "+
+				"in a Service of their own, they stay open", s.Name, s.Place))
+		}
+	}
+	return out
+}

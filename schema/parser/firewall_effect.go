@@ -1,0 +1,64 @@
+package parser
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
+)
+
+// firewallEffectRules finds the parts of spec.firewall that cannot close what they name.
+func (c *checker) firewallEffectRules() {
+	const setMode = `set spec.firewall.mode to audit or enforce, or to "off" to leave all ports open`
+	hasLists := func(f schema.Firewall) bool { return len(f.Allow)+len(f.Restrict) > 0 }
+
+	common := c.config.Cluster.Firewall
+	modes := map[schema.FirewallMode]bool{} // of the hosts
+	if len(c.nodes) == 0 {
+		modes[common.Mode] = true
+	}
+
+	for _, doc := range c.nodes {
+		own := doc.node.Firewall
+		mode := cmp.Or(own.Mode, common.Mode)
+
+		if doc.node.External {
+			if own.Mode != schema.FirewallOff && (own.Mode != "" || hasLists(own)) {
+				c.flagUnsafe(doc, "/spec/firewall", "the node is external, so it has no daemon that could set up a firewall; remove spec.firewall")
+			}
+			continue
+		}
+
+		modes[mode] = true
+		if mode == "" && hasLists(own) {
+			c.flagUnsafe(doc, "/spec/firewall", "the firewall is off, because it has no mode; "+setMode)
+		}
+		if mode == schema.FirewallAudit || mode == schema.FirewallEnforce {
+			c.ownPortsRule(doc, own.Restrict)
+		}
+	}
+
+	if modes[""] && hasLists(common) {
+		c.flagUnsafe(c.cluster, "/spec/firewall", "the firewall is off on hosts whose Node has no mode, because the Cluster has none; "+setMode)
+	}
+	if modes[schema.FirewallAudit] || modes[schema.FirewallEnforce] {
+		c.ownPortsRule(c.cluster, common.Restrict)
+	}
+}
+
+// ownPortsRule finds entries in restrict that name a port of the nodes themselves. A range may include one by the way.
+func (c *checker) ownPortsRule(doc *document, restrict []schema.Ports) {
+	cluster := c.config.Cluster
+	own := map[schema.Protocol][]uint16{
+		schema.TCP: {cluster.Gossip.Port, cluster.Metrics.Port},
+		schema.UDP: {cluster.Gossip.Port, cluster.Overlay.Port, cluster.Overlay.WireGuardPort()},
+	}
+
+	for i, p := range restrict {
+		if p.First == p.Last && slices.Contains(own[p.Protocol], p.First) {
+			c.flagUnsafe(doc, syntax.Pointer("/spec/firewall/restrict").Item(i), "restrict has no effect on Poplin's own use of port %s; "+
+				"remove it. The Node documents, gossip.allowedCIDRs and metrics.allowFrom say who may use these ports", p)
+		}
+	}
+}

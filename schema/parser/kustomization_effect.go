@@ -1,0 +1,225 @@
+package parser
+
+import (
+	"bytes"
+	"cmp"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// kustomizationRule finds the fields of kustomizations that would change a document which Poplin uses. Poplin reads that
+// document as it is, and a patch may be what restricts it. If Poplin cannot tell what a field changes, it assumes any resource.
+func (c *checker) kustomizationRule() {
+	type entry struct {
+		k           *kustomizationDocument
+		field, item int
+	}
+	reported := map[entry]bool{}
+
+	for _, f := range c.kustomizing {
+		for _, top := range f.kustomizations {
+			if top.isFlux && (c.silent["Kustomization"] || c.silent[fluxKustomization]) {
+				continue
+			}
+
+			b := c.buildOf(top)
+			if len(b.documents) > 0 && top.unreadable.Line > 0 {
+				c.flagKustomization(top, kustomizationField{at: top.unreadable},
+					"this kustomization cannot be read, so Poplin cannot tell whether it changes "+b.documents[0].object())
+			}
+
+			for _, k := range b.appliers {
+				for i, field := range k.fields {
+					for j, doc := range c.changedBy(k, field, b.documents) {
+						if doc != nil && !reported[entry{k, i, j}] {
+							reported[entry{k, i, j}] = true
+							c.flagKustomization(k, field, "Poplin does not run kustomize, and uses "+doc.object()+" without "+partOf(field, j))
+						}
+					}
+				}
+			}
+		}
+	}
+}
+
+// partOf names a field, or one item of a list of patches or replacements.
+func partOf(field kustomizationField, item int) string {
+	if field.isListOfEdits() {
+		return field.name + "[" + itoa(item) + "]"
+	}
+	return "the field " + field.name
+}
+
+func (f kustomizationField) isListOfEdits() bool {
+	return f.is("patches", "patchesStrategicMerge", "patchesJson6902", "replacements") && f.value.Kind == yaml.SequenceNode
+}
+
+func (c *checker) flagKustomization(k *kustomizationDocument, field kustomizationField, message string) {
+	remedy := useKustomizeOutput
+	if k.isFlux {
+		remedy = "edit that document, or add " + fluxKustomization + " to spec.ignoreKinds of the Cluster"
+	}
+
+	at := located{Position: field.at, object: "Kustomization", path: field.name}
+	c.diagnostics = append(c.diagnostics, k.file.diagnostic(unsafeSeverity, at, message+"; "+remedy))
+}
+
+// build is what `kustomize build` of one kustomization would start from.
+type build struct {
+	documents []*document              // of its resources, those that Poplin uses
+	appliers  []*kustomizationDocument // the kustomization and its components
+	seen      map[*parsedFile]bool
+}
+
+// buildOf collects the resources of a kustomization. One that names none is taken to mean its whole directory.
+func (c *checker) buildOf(k *kustomizationDocument) *build {
+	b := &build{seen: map[*parsedFile]bool{}}
+	c.addResources(b, k, true)
+
+	if k.isFlux || !k.has("resources", "bases") && !k.isComponent() {
+		prefix := strings.TrimPrefix(k.pathOf(".")+"/", "./")
+		for _, f := range c.files {
+			if k.isFlux || strings.HasPrefix(f.path, prefix) {
+				b.documents = append(b.documents, f.documents...)
+			}
+		}
+	}
+	return b
+}
+
+// has reports whether the kustomization has one of some fields.
+func (k *kustomizationDocument) has(names ...string) bool {
+	return slices.ContainsFunc(k.fields, func(f kustomizationField) bool { return f.is(names...) })
+}
+
+func (k *kustomizationDocument) isComponent() bool {
+	return slices.ContainsFunc(k.fields, func(f kustomizationField) bool { return f.is("kind") && f.value.Value == "Component" })
+}
+
+// addResources adds the documents that a kustomization names. applies says that its fields change all documents of the build.
+func (c *checker) addResources(b *build, k *kustomizationDocument, applies bool) {
+	if applies {
+		b.appliers = append(b.appliers, k)
+	}
+
+	for _, field := range k.fields {
+		if k.isFlux || !field.is("resources", "bases", "components") {
+			continue
+		}
+
+		for _, resource := range field.value.Content {
+			f := c.resourceFile(k.pathOf(resource.Value))
+			if f == nil || b.seen[f] {
+				continue
+			}
+
+			b.seen[f] = true
+			b.documents = append(b.documents, f.documents...)
+			for _, inner := range f.kustomizations {
+				c.addResources(b, inner, applies && field.is("components"))
+			}
+		}
+	}
+}
+
+// resourceFile returns the file with a path, the kustomization of the directory with that path, or nil.
+func (c *checker) resourceFile(name string) *parsedFile {
+	return cmp.Or(c.fileAt(name), c.fileAt(path.Join(name, "kustomization.yaml")), c.fileAt(path.Join(name, "kustomization.yml")))
+}
+
+// changedBy returns a document that a field would change, or nil. For a list of edits it returns one for each item.
+func (c *checker) changedBy(k *kustomizationDocument, field kustomizationField, documents []*document) []*document {
+	first := func(matches func(*document) bool) *document {
+		if i := slices.IndexFunc(documents, matches); i >= 0 {
+			return documents[i]
+		}
+		return nil
+	}
+
+	var changes func(*document) bool
+	switch {
+	case field.isListOfEdits():
+		var out []*document
+		for _, edit := range field.value.Content {
+			out = append(out, first(c.targetsOf(k, cmp.Or(edit.Alias, edit))))
+		}
+		return out
+	case k.isFlux:
+		return nil
+	case field.is("namespace"):
+		changes = func(doc *document) bool { return doc.kind.namespaced && doc.meta.Namespace != field.value.Value }
+	case field.is("vars"):
+		changes = func(doc *document) bool { return bytes.Contains(text.Decode(doc.file.content), []byte("$(")) }
+	case field.is("components") && slices.ContainsFunc(field.value.Content, k.isOutside), field.is(wholesaleFields...):
+		changes = func(*document) bool { return true }
+	default: // such as images and configMapGenerator, which concern only containers
+		return nil
+	}
+
+	return []*document{first(changes)}
+}
+
+// wholesaleFields may change any resource of a kustomization. A merge key may bring any field.
+var wholesaleFields = []string{
+	"namePrefix", "nameSuffix", "labels", "commonLabels", "commonAnnotations", "transformers", "<<",
+	"patches", "patchesStrategicMerge", "patchesJson6902", "replacements", // if they are no lists
+}
+
+// targetsOf returns a test for the documents that a patch or a replacement would change.
+func (c *checker) targetsOf(k *kustomizationDocument, edit *yaml.Node) func(*document) bool {
+	if target := valueOf(edit, "target"); len(target.Content) > 0 {
+		return matchingDocuments(valueOf(target, "kind").Value, valueOf(target, "name").Value)
+	}
+
+	var tests []func(*document) bool
+	for _, target := range valueOf(edit, "targets").Content {
+		selector := valueOf(target, "select")
+		tests = append(tests, matchingDocuments(valueOf(selector, "kind").Value, valueOf(selector, "name").Value))
+	}
+
+	// Without a target, the text of a patch names its document. An entry is that text, or the name of its file.
+	if len(tests) == 0 {
+		content := []byte(edit.Value + valueOf(edit, "patch").Value)
+		if f := c.fileAt(k.pathOf(edit.Value + valueOf(edit, "path").Value)); f != nil {
+			content = text.Decode(f.content)
+		}
+		tests = patchTargets(content)
+	}
+
+	return func(doc *document) bool {
+		return slices.ContainsFunc(tests, func(test func(*document) bool) bool { return test(doc) })
+	}
+}
+
+// patchTargets returns a test for each document of a strategic merge patch. What cannot be read matches all.
+func patchTargets(content []byte) []func(*document) bool {
+	var tests []func(*document) bool
+	for part := range bytes.SplitSeq(content, []byte("\n---")) {
+		root := looseYAML(part)
+		if root != nil && root.Kind == 0 && len(content) > 0 { // only comments
+			continue
+		}
+
+		kind, name := valueOf(root, "kind").Value, valueOf(valueOf(root, "metadata"), "name").Value
+		tests = append(tests, matchingDocuments(regexp.QuoteMeta(kind), regexp.QuoteMeta(name)))
+	}
+	return tests
+}
+
+// matchingDocuments returns a test for the documents with a kind and a name. Both are regular expressions, and "" matches all.
+// A prefix or a suffix that another kustomization gives to names is a finding of its own.
+func matchingDocuments(kind, name string) func(*document) bool {
+	matcher := func(pattern string) func(string) bool {
+		r, err := regexp.Compile("^(?:" + pattern + ")$")
+		return func(s string) bool { return pattern == "" || err != nil || r.MatchString(s) }
+	}
+
+	isKind, isName := matcher(kind), matcher(name)
+	return func(doc *document) bool { return isKind(doc.kind.name) && isName(doc.meta.Name.Name) }
+}

@@ -1,0 +1,54 @@
+package parser_test
+
+import (
+	"fmt"
+	"testing"
+)
+
+func TestForeignRestrictionsOfServices(t *testing.T) {
+	const (
+		cloud   = "service.beta.kubernetes.io/"
+		cluster = "[10.0.0.1/32 10.244.0.0/16]"
+		open    = "[]"
+	)
+
+	for _, test := range []struct{ metadata, spec, want string }{
+		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, "type: LoadBalancer", cluster},
+		{"annotations: {" + cloud + "aws-load-balancer-scheme: internal}", "type: NodePort", cluster},
+		{"annotations: {networking.gke.io/load-balancer-type: Internal}", "externalIPs: [198.51.100.1]", cluster},
+		{"labels: {" + cloud + `azure-load-balancer-internal: "true"}`, "type: LoadBalancer", cluster},
+		{"annotations: {service.cilium.io/src-ranges-policy: deny}", "type: LoadBalancer, loadBalancerSourceRanges: [203.0.113.0/24]", cluster},
+		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, "type: LoadBalancer, loadBalancerSourceRanges: [0.0.0.0/0]", "[0.0.0.0/0]"},
+		{"annotations: {" + cloud + "load-balancer-source-ranges: 10.0.0.0/8}", "type: NodePort", "[10.0.0.0/8]"},
+		{"", "type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]", "[10.0.0.0/8]"},
+		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, "type: ClusterIP", open},
+		{"annotations: {" + cloud + `aws-load-balancer-internal: "false"}`, "type: LoadBalancer", open},
+		{"annotations: {" + cloud + "aws-load-balancer-scheme: internet-facing}", "type: LoadBalancer", open},
+		{`annotations: {load-balancer.hetzner.cloud/use-private-ip: "true"}`, "type: LoadBalancer", open},
+		{"annotations: {external-dns.alpha.kubernetes.io/internal-hostname: a.test}", "type: LoadBalancer", open},
+		{`labels: {example.com/internal: "true"}`, "type: LoadBalancer", open},
+	} {
+		config := mustParse(t, newParser(t), filesOf(map[string]string{
+			"cluster.yaml": clusterWith("externalIPCIDRs: [198.51.100.0/24]") + nodeText("a", "addresses: [10.0.0.1]"),
+			"web.yaml":     serviceWith(test.metadata, test.spec+", ports: [{port: 80}]"),
+		}))
+
+		if got := fmt.Sprint(config.Services[0].SourceRanges); got != test.want {
+			t.Errorf("%s, %s: the clients are %s, want %s", test.metadata, test.spec, got, test.want)
+		}
+	}
+}
+
+func TestClosedServiceFollowsTheNodes(t *testing.T) {
+	const internal = `annotations: {service.beta.kubernetes.io/aws-load-balancer-internal: "true"}`
+	tree := map[string]string{"cluster.yaml": base, "web.yaml": serviceWith(internal, "type: NodePort, ports: [{port: 80}]")}
+	p := newParser(t)
+
+	for _, address := range []string{"10.0.0.1", "10.0.0.2"} {
+		tree["node.yaml"] = nodeText("a", "addresses: ["+address+"]")
+
+		if got := fmt.Sprint(mustParse(t, p, filesOf(tree)).Services[0].SourceRanges); got != "["+address+"/32 10.244.0.0/16]" {
+			t.Errorf("with the node %s, the clients are %s", address, got)
+		}
+	}
+}
