@@ -30,7 +30,7 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 }
 
 // closedSince050 has a function for each thing that release 0.5.0 left open.
-var closedSince050 = []func(*schema.Config) []planner.Consequence{closedUplinks, closedServices, closedByPolicies}
+var closedSince050 = []func(*schema.Config) []planner.Consequence{closedUplinks, closedServices, closedByPolicies, closedByFirewalls}
 
 func harmful(format string, args ...any) planner.Consequence {
 	return planner.Consequence{What: fmt.Sprintf(format, args...), Severity: planner.Harmful}
