@@ -188,7 +188,7 @@ func (t *Target) send(x *transaction) error {
 		return err
 	}
 	if t.protection.isWanted() {
-		x.flags = ProtectedFlags
+		x.flags = protectedFlags
 	}
 
 	err := x.send(t.conn)

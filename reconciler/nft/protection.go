@@ -16,11 +16,11 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// ProtectedFlags keep all other sockets from changing or flushing a table while its own is open. The table
+// protectedFlags keep all other sockets from changing or flushing a table while its own is open. The table
 // stays when that socket closes, and the next one can adopt it. They need Linux 6.9.
-const ProtectedFlags = nftables.TableFlagOwner | nftables.TableFlagPersist
+const protectedFlags = nftables.TableFlagOwner | nftables.TableFlagPersist
 
-// protection says whether the tables should have ProtectedFlags, and which have them. Target.mu guards it.
+// protection says whether the tables should have protectedFlags, and which have them. Target.mu guards it.
 type protection struct {
 	isAllowed   bool
 	isNeeded    atomic.Bool // the tables check policies; read without the lock
@@ -32,16 +32,16 @@ type protection struct {
 
 func (p *protection) isWanted() bool { return p.isAllowed && p.isNeeded.Load() && p.isSupported() }
 
-// SupportsProtection reports whether the kernel of a network namespace (0: the current one) has ProtectedFlags. It
+// supportsProtection reports whether the kernel of a network namespace (0: the current one) has protectedFlags. It
 // creates a table twice in one transaction, which fails in any case and changes nothing.
-func SupportsProtection(netns int) bool {
+func supportsProtection(netns int) bool {
 	c, err := nftables.New(nftables.AsLasting(), nftables.WithNetNSFd(netns))
 	if err != nil {
 		return false
 	}
 	defer c.CloseLasting()
 
-	table := &nftables.Table{Name: object.TableName + "-probe", Family: nftables.TableFamilyIPv4, Flags: ProtectedFlags}
+	table := &nftables.Table{Name: object.TableName + "-probe", Family: nftables.TableFamilyIPv4, Flags: protectedFlags}
 	c.CreateTable(table)
 	c.CreateTable(table)
 	return errors.Is(c.Flush(), unix.EEXIST) // Flush returns the first error
@@ -105,7 +105,7 @@ func (p *protection) noteCommit(x *transaction) {
 		delete(p.owned, f)
 	}
 	for _, f := range x.create {
-		if x.flags == ProtectedFlags {
+		if x.flags == protectedFlags {
 			p.persistent[f] = true
 			p.owned[f] = true
 		}
@@ -140,7 +140,7 @@ func (t *Target) adoptTables() error {
 		}
 
 		table := ruleset.KernelTable(f)
-		table.Flags = ProtectedFlags
+		table.Flags = protectedFlags
 		t.conn.AddTable(table)
 		// The marker is empty. This fails the transaction if the table was deleted meanwhile, so that it leaves no empty one.
 		t.conn.FlushChain(&nftables.Chain{Table: table, Name: ruleset.MarkerName()})

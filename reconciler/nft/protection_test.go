@@ -22,7 +22,7 @@ func enforcing() reconciler.State {
 func protectingTarget(t *testing.T, n *netns) *Target {
 	t.Helper()
 	hosttest.Need(t, "nft")
-	if !SupportsProtection(n.fd) {
+	if !supportsProtection(n.fd) {
 		t.Skip("tables have owners from Linux 6.9")
 	}
 

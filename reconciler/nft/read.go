@@ -162,7 +162,7 @@ func (r *reader) readTable() error {
 					r.content.handle = r.content.handle<<8 | uint64(b)
 				}
 			case unix.NFTA_TABLE_FLAGS:
-				if r.content.flags = nftables.TableFlags(a.uint32()); r.content.flags&^ProtectedFlags != 0 {
+				if r.content.flags = nftables.TableFlags(a.uint32()); r.content.flags&^protectedFlags != 0 {
 					r.reportDamage("the table has flags %#x", a.uint32())
 				}
 			}

@@ -70,7 +70,7 @@ func New(o Options) (*Target, error) {
 		resumedIDs:      map[object.Element]bool{},
 		supportsBridges: sync.OnceValue(func() bool { return supportsFamily(o.NetNS, nftables.TableFamilyBridge) }),
 		protection: protection{
-			isSupported: sync.OnceValue(func() bool { return SupportsProtection(o.NetNS) }),
+			isSupported: sync.OnceValue(func() bool { return supportsProtection(o.NetNS) }),
 			persistent:  map[schema.Family]bool{}, owned: map[schema.Family]bool{},
 		},
 	}

@@ -119,14 +119,15 @@ func (c Chain) Name() string {
 
 	name := fmt.Sprintf("pick-%d", c.Slots)
 	switch c.Method {
-	case MethodSources:
-		name = sourcesPrefix + c.Service
 	case MethodHash:
 		name = fmt.Sprintf("hash-%d", c.Slots)
 	case MethodRecall, MethodStick:
 		name = fmt.Sprintf("%s-%d-%d", c.Method, c.Timeout, c.ID)
 	case MethodSticky:
 		name = fmt.Sprintf("%s-%d-%d-%d", c.Method, c.Timeout, c.ID, c.Slots)
+	}
+	if c.Service != "" {
+		name = sourcesPrefix + c.Service
 	}
 	if c.Local {
 		name = "local-" + name
