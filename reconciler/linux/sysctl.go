@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -216,28 +215,6 @@ func staysWithForwarding(r sysctlRecord) bool {
 	value, _ := readSysctl(r.Name)
 	forwarding, _ := readSysctl(ipv6Forwarding)
 	return value == r.Value && forwarding == "1"
-}
-
-// forwardingLine matches a line of sysctl.d(5) that enables IPv4 forwarding.
-var forwardingLine = regexp.MustCompile(`(?m)^\s*-?net[./]ipv4[./](ip_forward|conf[./]all[./]forwarding)\s*=\s*1`)
-
-// forwardsOnlyForPoplin reports whether systemd enables IPv4 forwarding at boot because
-// of Poplin's file in sysctl.d and no other. Such a host is not meant to be a router.
-func forwardsOnlyForPoplin(root fs.FS) bool {
-	enabledBy := map[string]bool{}
-	for _, pattern := range []string{
-		"etc/sysctl.conf", "etc/ufw/sysctl.conf", "etc/sysctl.d/*.conf", "run/sysctl.d/*.conf", "usr/lib/sysctl.d/*.conf",
-		"usr/local/lib/sysctl.d/*.conf", "usr/share/poplin/50-poplin.conf",
-	} {
-		names, _ := fs.Glob(root, pattern) // fails for bad patterns only
-		for _, name := range names {
-			if text, _ := fs.ReadFile(root, name); forwardingLine.Match(text) {
-				enabledBy[filepath.Base(name)] = true
-			}
-		}
-	}
-	_, err := fs.Stat(root, "run/systemd/system") // sd_booted(3)
-	return err == nil && len(enabledBy) == 1 && enabledBy["50-poplin.conf"]
 }
 
 // isForwardingSwitch reports whether a setting is a global forwarding switch.

@@ -41,14 +41,39 @@ func TestInit(t *testing.T) {
 	}
 }
 
-func TestInitAuditsFirewall(t *testing.T) {
-	for _, flags := range []string{
-		"--node a=192.0.2.1",
-		"--node a=192.0.2.1 --ingress",
-		"--mesh --state-dir " + t.TempDir() + " --node " + cmdutil.DefaultNode() + "=203.0.113.10",
+func readConfig(t *testing.T, dir string) *schema.Config {
+	t.Helper()
+	tree, err := source.Read(dir)
+	must(t, err)
+
+	c, diagnostics := parser.New().Parse(tree.Files)
+	if c == nil {
+		t.Fatalf("%+v", diagnostics)
+	}
+	return c
+}
+
+func TestInitEncryptsBetweenPublicAddresses(t *testing.T) {
+	for nodes, want := range map[string]schema.Backend{
+		"a=203.0.113.10,b=203.0.113.11": schema.BackendWireGuard,
+		"a=203.0.113.10":                schema.BackendWireGuard,
+		"a=192.0.2.1,b=192.168.1.2":     schema.BackendVXLAN,
+		"a=100.64.0.1,b=100.64.0.2":     schema.BackendVXLAN,
 	} {
 		dir := t.TempDir()
-		expect(t, "init "+dir+" "+flags, exit.Done, "`poplin status ports`,\nadd .* spec.firewall.allow, and set mode: enforce")
+		expect(t, "init "+dir+" --node "+nodes, exit.Done)
+		expect(t, "validate --strict "+dir, exit.Done)
+
+		if got := readConfig(t, dir).Cluster.Overlay.Backend; got != want {
+			t.Errorf("%s: got %s, want %s", nodes, got, want)
+		}
+	}
+}
+
+func TestInitAuditsHostsThatItCannotInspect(t *testing.T) {
+	for _, flags := range []string{"--node a=192.0.2.1", "--node a=192.0.2.1 --ingress"} {
+		dir := t.TempDir()
+		expect(t, "init "+dir+" "+flags, exit.Done, "a only audits, because it cannot be inspected", "`poplin status ports`,\nadd .* spec.firewall.allow, and set mode: enforce")
 
 		tree, err := source.Read(dir)
 		must(t, err)

@@ -81,7 +81,7 @@ func TestValidateNamesSkippedFile(t *testing.T) {
 // TestNextStepsInShell runs the commands of init where a file matches the brackets of an IPv6 address as a pattern.
 func TestNextStepsInShell(t *testing.T) {
 	var out strings.Builder
-	setup.WriteNextSteps(&out, []netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("fd00::2")}, 0)
+	setup.WriteNextSteps(&out, []netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("fd00::2")}, 0, "vxlan")
 	_, commands, _ := strings.Cut(out.String(), "here:\n")
 
 	sh := exec.Command("sh", "-c", `mkdir -p root@f:/etc/poplin http:/f:30000

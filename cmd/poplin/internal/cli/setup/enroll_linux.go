@@ -36,6 +36,15 @@ func (f *enrollFlags) runHere(c *cobra.Command) error {
 		return exit.With(exit.Runtime, err)
 	}
 
+	// Without Nodes, this host is a member already, and the owner has chosen its ports.
+	switch stderr := c.ErrOrStderr(); {
+	case host.Config == nil:
+		enrollment.Warnings = append(enrollment.Warnings, "this host has no documents, so the Node has no entries for the firewall; "+
+			"if the Cluster enforces it, add those for the ports that the host serves")
+	case len(host.Config.Nodes) > 0 && host.Config.Node(host.Node) == nil:
+		enrollment.Firewall = joinFirewall(c.Context(), stderr, host.Config, host.Node, readHostFacts(stderr, true))
+	}
+
 	for _, warning := range enrollment.Warnings {
 		display.Printf(c.ErrOrStderr(), "Warning: %s\n", warning)
 	}
@@ -89,8 +98,8 @@ func defaultAddresses(ctx context.Context, stateDir string) ([]netip.Addr, error
 }
 
 // enrollRelay creates the key of this host, and returns its Node and Subnet as the relay of a new mesh.
-// plain has the documents of the same cluster without a mesh. advertise may be "".
-func enrollRelay(plain *schema.Config, stateDir, advertise string) (schema.File, error) {
+// plain has the documents of the same cluster without a mesh. advertise and firewall may be "".
+func enrollRelay(plain *schema.Config, stateDir, advertise, firewall string) (schema.File, error) {
 	name := plain.Nodes[0].Meta.Name.Name
 
 	enrollment, err := nodekeys.Enroll(nodekeys.Host{Node: name, StateDir: stateDir, Config: plain})
@@ -106,6 +115,8 @@ func enrollRelay(plain *schema.Config, stateDir, advertise string) (schema.File,
 	}
 	enrollment.Node.AdvertiseName = advertise
 	enrollment.Node.Relay = true
+	enrollment.Node.Firewall = schema.Firewall{} // the text has its comments
+	enrollment.Firewall = firewall
 	enrollment.Node.Place = schema.Place{} // it replaces no document
 	return schema.File{Path: nodeFile(name), Content: []byte(enrollment.YAML(plain))}, nil
 }

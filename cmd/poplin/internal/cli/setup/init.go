@@ -25,46 +25,6 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// The first documents of a cluster, as formats.
-const (
-	initCluster = `# The settings that all nodes share. 'poplin schema cluster' describes them.
-apiVersion: poplin/v1alpha1
-kind: Cluster
-metadata: {name: %q}
-spec:
-  podCIDRs: [%s]
-  serviceCIDRs: [%s]
-%s  guardedLinks: uplinks
-  firewall: {mode: audit} # closes nothing; 'poplin status ports' shows what enforce would close
-  networkPolicy: enforce # without NetworkPolicy documents, all pods reach each other
-  rollout:
-    protect: [] # HOST:PORT that every host must keep reaching
-`
-	initNode = `---
-apiVersion: poplin/v1alpha1
-kind: Node
-metadata: {name: %q%s}
-spec: {addresses: [%s]}
-`
-	initHello = `# A first service, which you can delete. poplin-hello.service runs its server.
-apiVersion: v1
-kind: Service
-metadata: {name: hello}
-spec:
-  type: NodePort
-  ipFamilyPolicy: PreferDualStack
-  selector: {app: hello}
-  ports: [{port: 80, targetPort: 8080, nodePort: 30000}]
----
-apiVersion: v1
-kind: Pod
-metadata: {name: hello, labels: {app: hello}}
-spec:
-  nodeName: %q
-  containers: [{name: hello, ports: [{containerPort: 8080}]}]
-`
-)
-
 // initFlags are the flags of init.
 type initFlags struct {
 	nodes, engines          []string
@@ -94,6 +54,11 @@ it writes only the documents, for example into a git repository.
 The ranges have the families that all nodes have. Those for IPv6 are
 fd00:244::/48 and fd00:96::/112. For both families, name each node twice. If
 this host uses a part of a default range, another range is chosen.
+
+The firewall is enforced on the host on which init runs as root, or on that of
+--host. The ports that it serves already get entries. Other nodes only audit, and
+so does a host that routes or runs VRRP or a VPN. Nodes with public addresses
+get the backend wireguard.
 
 With --mesh, hosts behind NAT can join. Run it as root on a host with a public
 address, also with DIR, and name only that node. It gets its key, and becomes
@@ -169,70 +134,7 @@ func (f *initFlags) run(c *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return exit.With(exit.Runtime, writeFirstDocuments(c, args[0], d.files))
 	}
-	return exit.With(exit.Runtime, f.setUpHost(c, d.files, d.nodes, d.self))
-}
-
-// initDraft has the first documents before they are written.
-type initDraft struct {
-	files []schema.File
-	nodes initNodes
-	self  int // see findSelf
-}
-
-func (f *initFlags) draft(c *cobra.Command, args []string) (d initDraft, err error) {
-	if d.nodes, err = f.parseNodes(c.Context()); err != nil {
-		return d, err
-	}
-
-	settings, err := f.optionalSettings()
-	if err != nil {
-		return d, err
-	}
-	if d.self, err = f.findSelf(d.nodes, args); err != nil {
-		return d, err
-	}
-
-	facts := readHostFacts(c.ErrOrStderr(), d.self >= 0)
-	pods, services := f.chooseRanges(c, facts, d.nodes)
-
-	labels := ""
-	workload := schema.File{Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, d.nodes[max(d.self, 0)].Meta.Name.Name)}
-	if f.ingress {
-		labels = initIngressLabel
-		workload = schema.File{Path: "proxy.yaml", Content: []byte(initProxy)}
-	}
-
-	cluster := fmt.Appendf(nil, initCluster, f.cluster, quoteAll(pods), quoteAll(services), settings)
-	for _, n := range d.nodes {
-		cluster = fmt.Appendf(cluster, initNode, n.Meta.Name.Name, labels, quoteAll(n.Addresses))
-	}
-
-	d.files = []schema.File{{Path: "cluster.yaml", Content: cluster}, workload}
-	config, diagnostics := parser.New().Parse(d.files)
-	if config != nil && f.mesh {
-		relay, err := enrollRelay(config, f.stateDir, d.nodes[0].AdvertiseName)
-		if err != nil {
-			return d, err
-		}
-
-		d.files[0].Content = fmt.Appendf(nil, initCluster, f.cluster, quoteAll(pods), quoteAll(services), initMeshLine+settings)
-		d.files = append(d.files, relay)
-		config, diagnostics = parser.New().Parse(d.files)
-	}
-	if config == nil || f.mesh { // the address of a relay may be private
-		diagnostics.WriteText(c.ErrOrStderr(), cmdutil.IsColourTerminal(c.ErrOrStderr()))
-	}
-	if config == nil {
-		return d, errors.New("nothing was written, because the flags give invalid documents")
-	}
-
-	if d.self >= 0 {
-		warnOfMisfit(c.ErrOrStderr(), config, f.hostname, facts)
-	}
-	if f.ingress {
-		writeChoices(c.OutOrStdout(), config)
-	}
-	return d, nil
+	return exit.With(exit.Runtime, f.setUpHost(c, d))
 }
 
 // warnOfMisfit prints what would go wrong with the documents on this host.
@@ -261,10 +163,10 @@ func (f *initFlags) findSelf(nodes initNodes, args []string) (int, error) {
 	return self, nil
 }
 
-// setUpHost writes the documents and a gossip key to their places on the node with the index self.
-func (f *initFlags) setUpHost(c *cobra.Command, files []schema.File, nodes initNodes, self int) error {
+// setUpHost writes the documents and a gossip key to their places on this host.
+func (f *initFlags) setUpHost(c *cobra.Command, d initDraft) error {
 	out := c.OutOrStdout()
-	if err := writeFirstDocuments(c, cmdutil.DefaultConfig, files); err != nil {
+	if err := writeFirstDocuments(c, cmdutil.DefaultConfig, d.files); err != nil {
 		return err
 	}
 	if err := cmdutil.CreateFile(cmdutil.DefaultKeyFile, NewKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -272,14 +174,14 @@ func (f *initFlags) setUpHost(c *cobra.Command, files []schema.File, nodes initN
 	}
 
 	var addresses []netip.Addr
-	for _, n := range nodes {
+	for _, n := range d.nodes {
 		addresses = append(addresses, n.Addresses[0])
 	}
 
 	if f.mesh {
-		writeMeshSteps(out, addresses[self], nodes[self].AdvertiseName)
+		writeMeshSteps(out, addresses[d.self], d.nodes[d.self].AdvertiseName)
 	} else {
-		WriteNextSteps(out, addresses, self)
+		WriteNextSteps(out, addresses, d.self, d.config.Cluster.Overlay.Backend)
 	}
 	return nil
 }
@@ -313,26 +215,19 @@ func writeFirstDocuments(c *cobra.Command, dir string, files []schema.File) erro
 		display.Printf(c.OutOrStdout(), "Nodes would read %s as a document: pass it to `poplin site add`, or list it in .poplinignore.\n",
 			tree.Files[0].Path)
 	}
-	writeFirewallHint(c.OutOrStdout(), files)
-	return nil
-}
-
-// writeFirewallHint says how to enforce the firewall. It prints nothing unless the documents only audit.
-func writeFirewallHint(out io.Writer, files []schema.File) {
-	if config, _ := parser.New().Parse(files); config == nil || config.Cluster.Firewall.Mode != schema.FirewallAudit {
-		return
+	if config, _ := parser.New().Parse(files); config != nil {
+		writeFirewallHint(c.OutOrStdout(), config)
 	}
-
-	display.Printf(out, "The firewall only audits, so it closes no port. Once the hosts run, look at `poplin status ports`,\n")
-	display.Printf(out, "add what must stay open to spec.firewall.allow, and set mode: enforce. See docs/guides/firewall.md.\n")
+	return nil
 }
 
 // WriteNextSteps prints the commands that start the cluster from the node with the
 // index self.
-func WriteNextSteps(out io.Writer, addresses []netip.Addr, self int) {
+func WriteNextSteps(out io.Writer, addresses []netip.Addr, self int, backend schema.Backend) {
 	display.Printf(out, "The gossip key is in %s. Keep it secret, and out of git.\n", cmdutil.DefaultKeyFile)
 	display.Printf(out,
-		"\nInstall Poplin on all nodes, and open the ports 8286 (TCP and UDP) and 8472 (UDP)\nbetween them. Then run these commands here:\n\n")
+		"\nInstall Poplin on all nodes, and open the ports 8286 (TCP and UDP) and %d (UDP)\nbetween them. Then run these commands here:\n\n",
+		backend.DefaultPort())
 	var urls []string
 	for i, a := range addresses {
 		host := strings.TrimSuffix(netip.AddrPortFrom(a, 0).String(), ":0") // IPv6 in brackets

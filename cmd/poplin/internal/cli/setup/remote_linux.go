@@ -173,6 +173,9 @@ func enrollHost(c *cobra.Command, r enrollRequest) (schema.File, error) {
 	enrollment.Node.Addresses = stableAddresses(enrollment.Node.Addresses)
 	enrollment.Node.Labels = r.Labels
 
+	facts := readHostFacts(c.ErrOrStderr(), true)
+	enrollment.Firewall = joinFirewall(c.Context(), c.ErrOrStderr(), config, f.node, facts)
+
 	file := schema.File{Path: nodeFile(f.node), Content: []byte(enrollment.YAML(config))}
 	if config, err = cmdutil.ParseFiles(append(r.Documents, schema.File{Path: "(new node)", Content: file.Content})); err != nil {
 		return schema.File{}, err
@@ -181,7 +184,7 @@ func enrollHost(c *cobra.Command, r enrollRequest) (schema.File, error) {
 	for _, warning := range enrollment.Warnings {
 		display.Printf(c.ErrOrStderr(), "Warning: %s\n", warning)
 	}
-	warnOfMisfit(c.ErrOrStderr(), config, f.node, readHostFacts(c.ErrOrStderr(), true))
+	warnOfMisfit(c.ErrOrStderr(), config, f.node, facts)
 	return file, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -40,6 +41,10 @@ func defaultAddresses(context.Context, string) ([]netip.Addr, error) {
 	return nil, cmdutil.ErrNeedsLinux("init --mesh", cmdutil.RunOnHost)
 }
 
-func enrollRelay(*schema.Config, string, string) (schema.File, error) {
+func inspectFirewall(context.Context, *schema.Config, string, hostfit.Facts) access.Needs {
+	return access.Uninspected("init does not run there")
+}
+
+func enrollRelay(*schema.Config, string, string, string) (schema.File, error) {
 	return schema.File{}, cmdutil.ErrNeedsLinux("init --mesh", cmdutil.RunOnHost)
 }

@@ -6,6 +6,7 @@
 //	connections.go      who is connected now
 //	cut.go              connections that began while the table was missing, or whose client has lost its access
 //	restore.go          the commands that work without a daemon
+//	newcomer.go         what the Node of a new host needs, and its mode until it has one
 //	problems.go         what status reports
 //	ports.go, survey.go what is open on this node, and on all
 //	denials.go          who was denied, or would have been
@@ -259,10 +260,10 @@ func (f *Firewall) compile(ctx context.Context, r *revision.Revision) error {
 	f.keepLogins(ctx, confirmed, h)
 	h.KeptLogins = f.state.pods.KeptLogins
 
-	f.compiled = compilation{revision: r, host: h, running: access.Compile(r.Config, r.Fallback, h)}
+	f.compiled = compilation{revision: r, host: h, running: f.rulesOf(r.Config, r.Fallback, h)}
 	f.compiled.confirmed = f.compiled.running
 	if r.Fallback != nil {
-		f.compiled.confirmed = access.Compile(confirmed, nil, h)
+		f.compiled.confirmed = f.rulesOf(confirmed, nil, h)
 	}
 	return err
 }

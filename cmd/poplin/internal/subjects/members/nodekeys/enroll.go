@@ -35,6 +35,8 @@ type Host struct {
 // Enrollment has the documents that a host needs for node keys. Those with a Place replace the document there.
 type Enrollment struct {
 	Node schema.Node
+	// Firewall is spec.firewall of a new Node as YAML, with its comments. It may be "".
+	Firewall string
 	// Subnets are all that are pinned to the node from now on.
 	Subnets  []schema.Subnet
 	Warnings []string

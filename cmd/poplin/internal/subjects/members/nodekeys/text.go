@@ -23,6 +23,7 @@ func (e Enrollment) YAML(c *schema.Config) string {
 
 	var out strings.Builder
 	writeNode(&out, e.Node, cluster)
+	out.WriteString(e.Firewall)
 	for _, s := range e.Subnets {
 		writeSubnet(&out, s, cluster)
 	}
