@@ -71,10 +71,10 @@ var podProblems = []Problem{
 		Remedy:  "Give the client a free address, both in its annotation `poplin/ip` and in the line `Address` of its file.",
 	},
 	{
-		Code: "container-bypasses-policy", Level: Warning,
+		Code: "container-bypasses-policy", Level: Serious,
 		Meaning: "A policy limits the egress of a container, but [another of its networks](reference/containers.md#several-networks) " +
-			"has a gateway.",
-		Remedy: "Take the container off that network, or create the network with `--internal` (`internal: true` in compose).",
+			"leads to other machines, and Poplin cannot route around it.",
+		Remedy: "Take the container off that network, or create it as a bridge with `--internal` (`internal: true` in compose).",
 	},
 	{
 		Code: "client-limited", Level: Warning,

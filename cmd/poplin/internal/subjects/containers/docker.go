@@ -77,6 +77,7 @@ type DockerSettings struct {
 	Network *docker.Network // nil: no container is a pod
 	// Ranges are the addresses of the cluster, which containers must reach through Network.
 	Ranges []netip.Prefix
+	Egress EgressPolicies
 }
 
 // NewDocker returns the source for the Docker daemon at a socket. It calls changed after a change.

@@ -80,6 +80,8 @@ func (s *DockerNetwork) Prepare(in planner.Inputs, result planner.Result) {
 	}
 
 	settings := DockerSettings{Ranges: result.View.PodRanges(compile.ClusterRanges(cluster, result.View.Self.FormerDNS))}
+	settings.Egress = egressPoliciesOf(in.Revision.Config, in.Node)
+
 	for _, subnet := range result.Subnets {
 		if !subnet.Docker {
 			continue

@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // fakeClient has the containers that a test sets.
@@ -232,6 +233,25 @@ func TestKernelRoutes(t *testing.T) {
 	check(map[string]string{
 		"10.97.0.10": "via 10.244.1.129", "10.96.0.10": "via 172.18.0.1", "192.0.2.9 from 10.244.1.130": "via 10.244.1.129",
 	})
+
+	// With an egress policy, only the neighbours are left of the other network. The pod has no IPv6.
+	r.endpoints[0].Addresses = append(r.endpoints[0].Addresses, netip.MustParseAddr("fd77::2"))
+	r.addresses = r.addresses[:1]
+	ip("-6 route flush table 24400")
+	r.egress = schema.PolicyAudit
+	check(map[string]string{"192.0.2.9": "via 10.244.1.129", "192.0.2.9 from 172.18.0.2": "via 172.18.0.1", "172.18.0.3": "dev eth0"})
+
+	r.egress = schema.PolicyEnforce
+	check(map[string]string{
+		"192.0.2.9": "via 10.244.1.129", "192.0.2.9 from 172.18.0.2": "via 10.244.1.129", "192.0.2.9 oif eth0": "192.0.2.9 dev eth0",
+		"172.18.0.3": "dev eth0", "fd77::3": "dev eth0",
+	})
+	if out, err := exec.Command("ip", "route", "get", "2001:db8::9").CombinedOutput(); err == nil {
+		t.Errorf("IPv6 bypasses the policy: %s", out)
+	}
+
+	r.egress = ""
+	check(map[string]string{"192.0.2.9": "via 172.18.0.1", "192.0.2.9 from 10.244.1.130": "via 10.244.1.129", "2001:db8::9": "via fd77::1"})
 }
 
 func TestNameProblems(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -25,11 +26,42 @@ type OtherNetworks struct {
 	pods    atomic.Pointer[[]string] // found by the last call of Problems
 }
 
+// EgressPolicies tells whose egress is isolated, before a round has made a pod of the container.
+type EgressPolicies struct {
+	node  string
+	mode  schema.PolicyMode
+	rules *policy.Rules // nil without policies
+}
+
+func egressPoliciesOf(c *schema.Config, node string) EgressPolicies {
+	if len(c.Policies) == 0 {
+		return EgressPolicies{}
+	}
+	return EgressPolicies{node: node, mode: cmp.Or(c.Cluster.NetworkPolicy, schema.PolicyEnforce), rules: policy.NewRules(c)}
+}
+
+// modeOf returns the mode of the policies if one limits the egress of a container, and otherwise "".
+func (e EgressPolicies) modeOf(c docker.Container) schema.PolicyMode {
+	pod := &schema.Pod{Meta: schema.Meta{Name: schema.Name{Namespace: Namespace(c.Labels)}, Labels: c.Labels}, NodeName: e.node}
+	if e.rules != nil && len(e.rules.Isolating(policy.Egress, pod)) > 0 {
+		return e.mode
+	}
+	return ""
+}
+
 // sideRoute is a route of a container that does not use Poplin's network.
 type sideRoute struct {
 	link    string
 	address netip.Addr // of the container on that link
 	gateway net.IP     // nil if the route ends in the other network
+	// isDefault says that it is a default route, and isLAN that the other network is a LAN, as with macvlan.
+	isDefault, isLAN bool
+}
+
+// leadsOutside reports whether a container can use the route to reach other machines.
+// The router takes the default routes of Docker's containers out of use.
+func (r sideRoute) leadsOutside(engine string) bool {
+	return r.isLAN || (r.gateway != nil && !(r.isDefault && engine == schema.Docker))
 }
 
 // Problems reports the containers that reach more than their other network, although a policy limits their egress.
@@ -56,16 +88,16 @@ func (o *OtherNetworks) Problems(snap rounds.Snapshot) []record.Problem {
 			pods = append(pods, pod.Meta.Name.String())
 		}
 
-		i := slices.IndexFunc(routes, func(r sideRoute) bool { return r.gateway != nil })
+		i := slices.IndexFunc(routes, func(r sideRoute) bool { return r.leadsOutside(pod.Engine) })
 		if i < 0 || len(egress) == 0 {
 			continue
 		}
 
 		out = append(out, record.Problem{
 			Code: "container-bypasses-policy", Subject: "pod " + pod.Meta.Name.String(),
-			What: fmt.Sprintf("container %s bypasses the egress policy %s: it reaches the LAN and the internet through %s, by the gateway %s",
-				pod.Meta.Name, egress[0].Meta.Name, o.networkOf(routes[i]), routes[i].gateway),
-			Remedy: "take the container off that network, or create the network with --internal (`internal: true` in compose)",
+			What: fmt.Sprintf("container %s bypasses the egress policy %s: it reaches other machines through %s",
+				pod.Meta.Name, egress[0].Meta.Name, o.networkOf(routes[i])),
+			Remedy: "take the container off that network, or create it as a bridge with --internal (`internal: true` in compose)",
 		})
 	}
 	return out
@@ -135,7 +167,10 @@ func readSideRoutes(own []netip.Addr) ([]sideRoute, error) {
 			// Tunnels and bridges that the container has made itself send their packets through one of these.
 			link, err := netlink.LinkByIndex(hop.LinkIndex)
 			if err == nil && slices.Contains([]string{"veth", "macvlan", "ipvlan"}, link.Type()) {
-				out = append(out, sideRoute{link: link.Attrs().Name, address: first[hop.LinkIndex], gateway: hop.Gw})
+				out = append(out, sideRoute{
+					link: link.Attrs().Name, address: first[hop.LinkIndex], gateway: hop.Gw,
+					isDefault: prefixOf(r.Dst).Bits() <= 0, isLAN: link.Type() != "veth",
+				})
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // routeTable is the routing table that Poplin uses inside containers, and the priority of its rules.
@@ -28,6 +29,13 @@ const routeTable = 24400
 //	from OTHER-ADDRESS lookup main    the first query and other open connections; for strict rp_filter
 //	from ADDRESS lookup 24400         replies
 //	to RANGE lookup 24400             pods and Services
+//
+// Policies see only the packets on Poplin's network. If one isolates the egress of the container, it gets three more rules.
+// It then lacks the first one, by which a program could choose the other gateway. An audit keeps that, and lacks the last.
+//
+//	lookup main suppress_prefixlength 0    its neighbours on the other networks
+//	lookup 24400                           the LAN and the internet
+//	unreachable                            a family that the pod lacks, and sockets that are bound to another link
 type router struct {
 	apply func(netns string, r routing) error
 	done  map[string]routing // by the ID of the container
@@ -40,6 +48,8 @@ type routing struct {
 	subnets   []netip.Prefix
 	gateways  []netip.Addr // in the order of subnets
 	ranges    []netip.Prefix
+	// egress is the mode of the policies if one isolates its egress, and otherwise "".
+	egress schema.PolicyMode
 }
 
 func newRouter() *router {
@@ -52,15 +62,18 @@ func (r *router) update(all []docker.Container, s DockerSettings) []record.Probl
 	done := map[string]routing{}
 	for _, c := range all {
 		if s.Network == nil || len(c.Addresses) == 0 || len(c.Endpoints) == 1 {
+			if last := r.done[c.ID]; last.egress != "" { // it would have no default route
+				_ = r.apply(c.Netns, routing{endpoints: last.endpoints}) // it may have ended
+			}
 			continue
 		}
 
-		want := routing{c.Endpoints, c.Addresses, s.Network.Subnets, s.Network.Gateways, s.Ranges}
+		want := routing{c.Endpoints, c.Addresses, s.Network.Subnets, s.Network.Gateways, s.Ranges, s.Egress.modeOf(c)}
 		if !reflect.DeepEqual(want, r.done[c.ID]) {
 			if err := r.apply(c.Netns, want); err != nil {
 				problems = append(problems, record.Problem{
 					Code: "container-routes", Subject: "container " + c.Name,
-					What:   fmt.Sprintf("container %s has several networks, and may not reach pods and Services: %v", c.Name, err),
+					What:   fmt.Sprintf("container %s has several networks, and may miss pods and Services, or bypass policies: %v", c.Name, err),
 					Remedy: fmt.Sprintf("restart it, or connect it only to the network %s", s.Network.Name),
 				})
 				continue
@@ -75,6 +88,13 @@ func (r *router) update(all []docker.Container, s DockerSettings) []record.Probl
 
 // install sets the routes and rules in the network namespace of the calling thread.
 func (r routing) install() error {
+	rules := map[int][]rule{}
+	for _, e := range r.endpoints {
+		for _, a := range e.Addresses {
+			rules[familyOf(a)] = r.egressRules()
+		}
+	}
+
 	for _, address := range r.addresses {
 		i := slices.IndexFunc(r.subnets, func(p netip.Prefix) bool { return p.Contains(address) })
 		if i < 0 {
@@ -84,8 +104,12 @@ func (r routing) install() error {
 		if err := setRoutes(address, r.subnets[i], r.gateways[i]); err != nil {
 			return fmt.Errorf("routes from %s: %w", address, err)
 		}
-		if err := setRules(familyOf(address), r.rules(address)); err != nil {
-			return fmt.Errorf("routing rules for %s: %w", address, err)
+		rules[familyOf(address)] = append(r.rules(address), r.egressRules()...)
+	}
+
+	for family, want := range rules {
+		if err := setRules(family, want); err != nil {
+			return fmt.Errorf("routing rules: %w", err)
 		}
 	}
 	return nil
@@ -110,7 +134,14 @@ func setRoutes(address netip.Addr, subnet netip.Prefix, gateway netip.Addr) erro
 	return netlink.RouteReplace(&netlink.Route{Table: routeTable, LinkIndex: link, Gw: gateway.AsSlice()})
 }
 
-// rule is a routing rule with either a source or a destination.
+// The priorities of the rules for isolated egress. Each has its own, because the kernel deletes the first rule that has all given fields.
+const (
+	priorityNeighbours = routeTable + 1 + iota
+	priorityOutside
+	priorityUnreachable
+)
+
+// rule is a routing rule with a source, a destination or neither.
 type rule struct {
 	priority, table int
 	from, to        netip.Prefix
@@ -121,7 +152,7 @@ func (r routing) rules(address netip.Addr) []rule {
 	var out []rule
 	for _, e := range r.endpoints {
 		for _, other := range e.Addresses {
-			if other != address && other.Is4() == address.Is4() {
+			if other != address && other.Is4() == address.Is4() && r.egress != schema.PolicyEnforce {
 				out = append(out, rule{priority: routeTable - 1, table: unix.RT_TABLE_MAIN, from: netip.PrefixFrom(other, other.BitLen())})
 			}
 		}
@@ -136,6 +167,19 @@ func (r routing) rules(address netip.Addr) []rule {
 	return out
 }
 
+// egressRules returns the rules that lead to the outside through Poplin's network. They are the same for both families.
+func (r routing) egressRules() []rule {
+	if r.egress == "" {
+		return nil
+	}
+
+	out := []rule{{priority: priorityNeighbours, table: unix.RT_TABLE_MAIN}, {priority: priorityOutside, table: routeTable}}
+	if r.egress == schema.PolicyEnforce {
+		out = append(out, rule{priority: priorityUnreachable})
+	}
+	return out
+}
+
 // setRules replaces Poplin's rules of a family.
 func setRules(family int, want []rule) error {
 	all, err := netlink.RuleList(family)
@@ -145,7 +189,7 @@ func setRules(family int, want []rule) error {
 
 	var have []rule
 	for _, r := range all {
-		if r.Priority == routeTable || r.Priority == routeTable-1 {
+		if r.Priority >= routeTable-1 && r.Priority <= priorityUnreachable {
 			have = append(have, rule{r.Priority, r.Table, prefixOf(r.Src), prefixOf(r.Dst)})
 		}
 	}
@@ -167,6 +211,13 @@ func (r rule) encode(family int) *netlink.Rule {
 	out := netlink.NewRule()
 	out.Family, out.Priority, out.Table = family, r.priority, r.table
 	out.Src, out.Dst = ipNet(r.from), ipNet(r.to)
+
+	switch r.priority {
+	case priorityNeighbours:
+		out.SuppressPrefixlen = 0
+	case priorityUnreachable:
+		out.Type = unix.FR_ACT_UNREACHABLE
+	}
 	return out
 }
 
