@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // OtherNetworks finds isolated containers that have a network beside Poplin's. Policies do not see their packets there.
@@ -28,22 +29,23 @@ type OtherNetworks struct {
 
 // EgressPolicies tells whose egress is isolated, before a round has made a pod of the container.
 type EgressPolicies struct {
-	node  string
-	mode  schema.PolicyMode
-	rules *policy.Rules // nil without policies
+	node     string
+	mode     schema.PolicyMode
+	policies []*schema.NetworkPolicy
 }
 
 func egressPoliciesOf(c *schema.Config, node string) EgressPolicies {
-	if len(c.Policies) == 0 {
-		return EgressPolicies{}
-	}
-	return EgressPolicies{node: node, mode: cmp.Or(c.Cluster.NetworkPolicy, schema.PolicyEnforce), rules: policy.NewRules(c)}
+	return EgressPolicies{node: node, mode: c.PolicyMode(), policies: lists.Filter(c.Policies, limitsEgress)}
 }
+
+func limitsEgress(p *schema.NetworkPolicy) bool { return p.Egress.Restricts() }
 
 // modeOf returns the mode of the policies if one limits the egress of a container, and otherwise "".
 func (e EgressPolicies) modeOf(c docker.Container) schema.PolicyMode {
 	pod := &schema.Pod{Meta: schema.Meta{Name: schema.Name{Namespace: Namespace(c.Labels)}, Labels: c.Labels}, NodeName: e.node}
-	if e.rules != nil && len(e.rules.Isolating(policy.Egress, pod)) > 0 {
+	selects := func(p *schema.NetworkPolicy) bool { return p.Namespace == pod.Namespace && p.Pods.MatchesPod(pod) }
+
+	if slices.ContainsFunc(e.policies, selects) {
 		return e.mode
 	}
 	return ""
@@ -89,6 +91,7 @@ func (o *OtherNetworks) Problems(snap rounds.Snapshot) []record.Problem {
 		}
 
 		i := slices.IndexFunc(routes, func(r sideRoute) bool { return r.leadsOutside(pod.Engine) })
+		egress = lists.Filter(egress, limitsEgress)
 		if i < 0 || len(egress) == 0 {
 			continue
 		}
