@@ -90,7 +90,7 @@ func TestEnrollKeepsServedPortsOpen(t *testing.T) {
 	}
 	onServer(t)
 
-	const cluster = `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: a},
+	cluster := `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: a},
   spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], firewall: {%s}}}
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: alpha}, spec: {addresses: [192.0.2.9]}}
 `
@@ -119,4 +119,9 @@ func TestEnrollKeepsServedPortsOpen(t *testing.T) {
 	check("mode: enforce", "enforce [] audit"+served, "beta only audits, because it runs the protocol VRRP")
 	check("mode: audit", "audit [] "+served, "")
 	check(`mode: "off"`, "off [] []", "")
+
+	// The Node is also printed if it needs a change of the Cluster.
+	sh(t, "ip address flush dev eth0; ip address add 203.0.113.2/24 dev eth0")
+	cluster = strings.Replace(cluster, "192.0.2.9", "203.0.113.1", 1)
+	check(`mode: "off"`, "off [] []", "set spec.overlay.backend to wireguard")
 }

@@ -33,8 +33,8 @@ func TestInit(t *testing.T) {
 	if len(c.Nodes) != 2 || c.Pods[0].NodeName != "no" || c.Cluster.PodCIDRs[0].String() != "10.8.0.0/14" || c.Cluster.Overlay.Backend != schema.BackendVXLAN {
 		t.Errorf("%+v", c)
 	}
-	if c.Cluster.NetworkPolicy != schema.PolicyEnforce {
-		t.Errorf("networkPolicy is %q", c.Cluster.NetworkPolicy)
+	if c.PolicyMode() != schema.PolicyEnforce || !c.Cluster.GuardsUplinks() || c.Cluster.NetworkPolicy != "" || c.Cluster.GuardedLinks != "" {
+		t.Errorf("the defaults must be safe, and need no lines: %+v", c.Cluster)
 	}
 	if code, _, errs := command(t, args...); code != exit.Runtime || !strings.Contains(errs, "already has documents") {
 		t.Errorf("a second time: code %d: %s", code, errs)
@@ -73,7 +73,8 @@ func TestInitEncryptsBetweenPublicAddresses(t *testing.T) {
 func TestInitAuditsHostsThatItCannotInspect(t *testing.T) {
 	for _, flags := range []string{"--node a=192.0.2.1", "--node a=192.0.2.1 --ingress"} {
 		dir := t.TempDir()
-		expect(t, "init "+dir+" "+flags, exit.Done, "a only audits, because it cannot be inspected", "`poplin status ports`,\nadd .* spec.firewall.allow, and set mode: enforce")
+		expect(t, "init "+dir+" "+flags, exit.Done, "a only audits, because it cannot be inspected",
+			"`poplin status ports`,\nadd .* spec.firewall.allow, and set mode: enforce")
 
 		tree, err := source.Read(dir)
 		must(t, err)

@@ -175,6 +175,32 @@ func TestEnrollChecksBeforeItSendsSecrets(t *testing.T) {
 	}
 }
 
+func TestEnrollAsksForABackendBetweenPublicAddresses(t *testing.T) {
+	const node = "--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: %s}, spec: {addresses: [%s]}}\n"
+	const remedy = "set spec.overlay.backend to wireguard"
+
+	t.Chdir(t.TempDir())
+	must(t, os.WriteFile("cluster.yaml", fmt.Appendf(nil, `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: a},
+  spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}
+`+node, "alpha", "203.0.113.1"), 0o644))
+
+	answer, request := answeringHosts(t)
+	alpha := provision.Host{Node: "alpha", Addresses: []netip.Addr{netip.MustParseAddr("203.0.113.1")}}
+	alpha.Setup = provision.Setup{URL: "/srv/git", GossipKey: []byte("key")}
+	answer("alpha-describe", alpha)
+	answer("beta-describe", provision.Host{Node: "beta"})
+	answer("beta-enroll", schema.File{Content: fmt.Appendf(nil, node, "beta", "203.0.113.2")})
+	answer("beta-setup", setup.SetupAnswer{})
+
+	expectCommand(t, exit.Runtime, remedy, "enroll", "--host", "beta", ".")
+	if request("beta-setup") != "" || filesHere(t)["nodes/beta.yaml"] != "" {
+		t.Fatal("a refused host was set up, or has its file")
+	}
+
+	sh(t, "sed 's/spec: {pod/spec: {overlay: {backend: vxlan}, pod/' cluster.yaml >edited; mv edited cluster.yaml")
+	expectCommand(t, exit.Done, "Created nodes/beta.yaml", "enroll", "--host", "beta", ".")
+}
+
 func TestSetupDistrustsHostVariable(t *testing.T) {
 	inWebCluster(t, nil)
 	must(t, exec.Command("git", "init", "-q").Run())

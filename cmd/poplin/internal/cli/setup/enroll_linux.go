@@ -19,6 +19,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
 )
 
 // runHere prints the documents of this host.
@@ -48,7 +50,14 @@ func (f *enrollFlags) runHere(c *cobra.Command) error {
 	for _, warning := range enrollment.Warnings {
 		display.Printf(c.ErrOrStderr(), "Warning: %s\n", warning)
 	}
-	_, err = io.WriteString(c.OutOrStdout(), enrollment.YAML(host.Config))
+
+	documents := enrollment.YAML(host.Config)
+	if tree, err := source.Read(f.config); err == nil { // a Node that replaces another one gives no Config, and adds no error
+		joined, _ := parser.New().Parse(append(tree.Files, schema.File{Path: "(new node)", Content: []byte(documents)}))
+		warnOfErrors(c.ErrOrStderr(), joined)
+	}
+
+	_, err = io.WriteString(c.OutOrStdout(), documents)
 	return exit.With(exit.Runtime, err)
 }
 

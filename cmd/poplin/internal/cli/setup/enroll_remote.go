@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -116,6 +117,7 @@ func (f *enrollFlags) addHost(c *cobra.Command, h remote.Host, from, dir string)
 		return setUp(append(files, file))
 	})
 	if err == nil {
+		warnOfErrors(c.ErrOrStderr(), config)
 		writeJoinSteps(c.OutOrStdout(), config, host.Node, secretsStep(h, host.Node, dir))
 	}
 	return exit.FromDaemon(err)
@@ -156,8 +158,29 @@ func checkEnrolled(dir string, former *schema.Config, node string) error {
 		return fmt.Errorf("nodes would not read %s; see .poplinignore", nodeFile(node))
 	case config.Documents != former.Documents+own:
 		return fmt.Errorf("%s has sent other documents than its own", node)
+	case len(config.Unsafe) > len(former.Unsafe): // nodes would hold the commit back
+		return fmt.Errorf("nothing was changed, because the documents would fail with %s:\n%s\nEdit them, and repeat the command",
+			node, describeErrors(config.Unsafe))
 	}
 	return nil
+}
+
+// describeErrors returns a line with the place and the message of each error.
+func describeErrors(all schema.Diagnostics) string {
+	lines := lists.Map(all, func(d schema.Diagnostic) string {
+		return fmt.Sprintf("  %s: %s", schema.Place{File: d.File, Line: d.Line}, d.Message)
+	})
+	return strings.Join(lines, "\n")
+}
+
+// warnOfErrors prints the errors with which nodes run some documents, although `poplin validate` fails. config may be nil.
+func warnOfErrors(out io.Writer, config *schema.Config) {
+	if config != nil && len(config.Unsafe) > 0 {
+		display.Printf(out, "Warning: correct these errors of the documents before you commit:\n")
+		for line := range strings.Lines(describeErrors(config.Unsafe)) {
+			display.Printf(out, "%s\n", strings.TrimSuffix(line, "\n"))
+		}
+	}
 }
 
 // secretsStep returns the line with which a node gets the passwords of its Projects, or "" if it needs none.

@@ -56,9 +56,9 @@ fd00:244::/48 and fd00:96::/112. For both families, name each node twice. If
 this host uses a part of a default range, another range is chosen.
 
 The firewall is enforced on the host on which init runs as root, or on that of
---host. The ports that it serves already get entries. Other nodes only audit, and
-so does a host that routes or runs VRRP or a VPN. Nodes with public addresses
-get the backend wireguard.
+--host. The ports that it serves already get entries. Other nodes only audit,
+and so does a host that routes or runs VRRP or a VPN. Nodes with public
+addresses get the backend wireguard.
 
 With --mesh, hosts behind NAT can join. Run it as root on a host with a public
 address, also with DIR, and name only that node. It gets its key, and becomes

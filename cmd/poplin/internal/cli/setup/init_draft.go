@@ -24,9 +24,7 @@ metadata: {name: %q}
 spec:
   podCIDRs: [%s]
   serviceCIDRs: [%s]
-%s  guardedLinks: uplinks
-  firewall: %s
-  networkPolicy: enforce # without NetworkPolicy documents, all pods reach each other
+%s  firewall: %s
   rollout:
     protect: [] # HOST:PORT that every host must keep reaching
 `
