@@ -30,7 +30,9 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 }
 
 // closedSince050 has a function for each thing that release 0.5.0 left open.
-var closedSince050 = []func(*schema.Config) []planner.Consequence{closedUplinks, closedServices, closedByPolicies, closedByFirewalls}
+var closedSince050 = []func(*schema.Config) []planner.Consequence{
+	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks,
+}
 
 func harmful(format string, args ...any) planner.Consequence {
 	return planner.Consequence{What: fmt.Sprintf(format, args...), Severity: planner.Harmful}
