@@ -89,7 +89,9 @@ func (p *Parser) setFeatures(on features) {
 	var again []*parsedFile
 	for i, f := range p.parsed {
 		if f.dependsOnMode {
-			p.parsed[i] = &parsedFile{path: f.path, content: f.content, reads: kindFilter{on &^ f.reads.barred, f.reads.barred, f.reads.skipped}}
+			reads := f.reads
+			reads.features = on &^ reads.barred
+			p.parsed[i] = &parsedFile{path: f.path, content: f.content, reads: reads}
 			again = append(again, p.parsed[i])
 		}
 	}

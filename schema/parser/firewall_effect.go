@@ -25,7 +25,8 @@ func (c *checker) firewallEffectRules() {
 
 		if doc.node.External {
 			if own.Mode != schema.FirewallOff && (own.Mode != "" || hasLists(own)) {
-				c.flagUnsafe(doc, "/spec/firewall", "the node is external, so it has no daemon that could set up a firewall; remove spec.firewall")
+				c.flagUnsafe(doc, "/spec/firewall",
+					"the node is external, so it has no daemon that could set up a firewall; remove spec.firewall")
 			}
 			continue
 		}
@@ -40,7 +41,8 @@ func (c *checker) firewallEffectRules() {
 	}
 
 	if modes[""] && hasLists(common) {
-		c.flagUnsafe(c.cluster, "/spec/firewall", "the firewall is off on hosts whose Node has no mode, because the Cluster has none; "+setMode)
+		c.flagUnsafe(c.cluster, "/spec/firewall",
+			"the firewall is off on hosts whose Node has no mode, because the Cluster has none; "+setMode)
 	}
 	if modes[schema.FirewallAudit] || modes[schema.FirewallEnforce] {
 		c.ownPortsRule(c.cluster, common.Restrict)

@@ -98,8 +98,8 @@ func (f *fileParser) warnOfAdditions(k *kustomizationDocument) {
 	}
 
 	if len(names) > 0 {
-		f.addUnapplied(located{Position: first},
-			"Poplin does not run kustomize, so it lacks the documents that these fields add: "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
+		f.addUnapplied(located{Position: first}, "Poplin does not run kustomize, so it lacks the documents that these fields add: "+
+			strings.Join(names, ", ")+"; "+useKustomizeOutput)
 	}
 }
 

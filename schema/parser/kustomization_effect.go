@@ -16,39 +16,48 @@ import (
 // kustomizationRule finds the fields of kustomizations that would change a document which Poplin uses. Poplin reads that
 // document as it is, and a patch may be what restricts it. If Poplin cannot tell what a field changes, it assumes any resource.
 func (c *checker) kustomizationRule() {
-	type entry struct {
-		k           *kustomizationDocument
-		field, item int
-	}
-	reported := map[entry]bool{}
+	reported := map[edit]bool{} // a component can be in several builds
 
 	for _, f := range c.kustomizing {
-		for _, top := range f.kustomizations {
-			if top.isFlux && (c.silent["Kustomization"] || c.silent[fluxKustomization]) {
+		for _, k := range f.kustomizations {
+			if k.isFlux && (c.silent["Kustomization"] || c.silent[fluxKustomization]) {
 				continue
 			}
 
-			b := c.buildOf(top)
-			if len(b.documents) > 0 && top.unreadable.Line > 0 {
-				c.flagKustomization(top, kustomizationField{at: top.unreadable},
+			b := c.buildOf(k)
+			if len(b.documents) > 0 && k.unreadable.Line > 0 {
+				c.flagKustomization(k, kustomizationField{at: k.unreadable},
 					"this kustomization cannot be read, so Poplin cannot tell whether it changes "+b.documents[0].object())
 			}
 
-			for _, k := range b.appliers {
-				for i, field := range k.fields {
-					for j, doc := range c.changedBy(k, field, b.documents) {
-						if doc != nil && !reported[entry{k, i, j}] {
-							reported[entry{k, i, j}] = true
-							c.flagKustomization(k, field, "Poplin does not run kustomize, and uses "+doc.object()+" without "+partOf(field, j))
-						}
-					}
-				}
+			for _, applier := range b.appliers {
+				c.flagEdits(applier, b.documents, reported)
 			}
 		}
 	}
 }
 
-// partOf names a field, or one item of a list of patches or replacements.
+// edit is a field of a kustomization, or one item of a list of patches or replacements.
+type edit struct {
+	k           *kustomizationDocument
+	field, item int
+}
+
+// flagEdits reports the edits of a kustomization that would change one of some documents.
+func (c *checker) flagEdits(k *kustomizationDocument, documents []*document, reported map[edit]bool) {
+	for i, field := range k.fields {
+		for j, doc := range c.changedBy(k, field, documents) {
+			if doc == nil || reported[edit{k, i, j}] {
+				continue
+			}
+
+			reported[edit{k, i, j}] = true
+			c.flagKustomization(k, field, "Poplin does not run kustomize, and uses "+doc.object()+" without "+partOf(field, j))
+		}
+	}
+}
+
+// partOf names an edit in a message.
 func partOf(field kustomizationField, item int) string {
 	if field.isListOfEdits() {
 		return field.name + "[" + itoa(item) + "]"
@@ -146,8 +155,8 @@ func (c *checker) changedBy(k *kustomizationDocument, field kustomizationField, 
 	switch {
 	case field.isListOfEdits():
 		var out []*document
-		for _, edit := range field.value.Content {
-			out = append(out, first(c.targetsOf(k, cmp.Or(edit.Alias, edit))))
+		for _, item := range field.value.Content {
+			out = append(out, first(c.targetsOf(k, cmp.Or(item.Alias, item))))
 		}
 		return out
 	case k.isFlux:
@@ -172,21 +181,21 @@ var wholesaleFields = []string{
 }
 
 // targetsOf returns a test for the documents that a patch or a replacement would change.
-func (c *checker) targetsOf(k *kustomizationDocument, edit *yaml.Node) func(*document) bool {
-	if target := valueOf(edit, "target"); len(target.Content) > 0 {
+func (c *checker) targetsOf(k *kustomizationDocument, item *yaml.Node) func(*document) bool {
+	if target := valueOf(item, "target"); len(target.Content) > 0 {
 		return matchingDocuments(valueOf(target, "kind").Value, valueOf(target, "name").Value)
 	}
 
 	var tests []func(*document) bool
-	for _, target := range valueOf(edit, "targets").Content {
+	for _, target := range valueOf(item, "targets").Content {
 		selector := valueOf(target, "select")
 		tests = append(tests, matchingDocuments(valueOf(selector, "kind").Value, valueOf(selector, "name").Value))
 	}
 
 	// Without a target, the text of a patch names its document. An entry is that text, or the name of its file.
 	if len(tests) == 0 {
-		content := []byte(edit.Value + valueOf(edit, "patch").Value)
-		if f := c.fileAt(k.pathOf(edit.Value + valueOf(edit, "path").Value)); f != nil {
+		content := []byte(item.Value + valueOf(item, "patch").Value)
+		if f := c.fileAt(k.pathOf(item.Value + valueOf(item, "path").Value)); f != nil {
 			content = text.Decode(f.content)
 		}
 		tests = patchTargets(content)

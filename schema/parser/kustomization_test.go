@@ -49,7 +49,7 @@ func TestKustomizationsThatChangeDocuments(t *testing.T) {
 		{top, "{resources: [workloads.yaml], namespace: shop, namePrefix: a}", ""},
 		{top, "{resources: [base], images: [{name: a}], commonAnnotations: {}}", ""},
 		{top, "{resources: [base], vars: [{name: A}]}", ""},
-		{top, "{resources: [base], patches: [{target: {kind: Deployment}, path: a.json}, {target: {kind: 'Serv.*'}, path: a.json}]}", "patches[1]"},
+		{top, "{resources: [base], patches: [{target: {kind: Deployment}}, {target: {kind: 'Serv.*'}}]}", "patches[1]"},
 		{top, "{resources: [base], patches: [{target: {name: &k Service, kind: *k}, path: a.json}]}", ""},
 		{top, "{resources: [base], patches: [{target: {labelSelector: a=b}, path: a.json}]}", changed},
 		{top, "{resources: [base], patches: [{patch: '{kind: Service, metadata: {name: web}}'}]}", changed},

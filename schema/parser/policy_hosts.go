@@ -41,8 +41,8 @@ func (c *checker) hostNetworkPolicyRule() {
 		if c.mayIsolateOthers(p) {
 			c.warn(doc, "/spec/podSelector", "the policy does not apply to the Pods with hostNetwork that it selects (%s); %s", list, remedy)
 		} else {
-			c.flagUnsafe(doc, "/spec/podSelector", "the policy restricts nothing, because all Pods that it selects have hostNetwork (%s); %s",
-				list, remedy)
+			c.flagUnsafe(doc, "/spec/podSelector",
+				"the policy restricts nothing, because all Pods that it selects have hostNetwork (%s); %s", list, remedy)
 		}
 	}
 }

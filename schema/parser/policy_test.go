@@ -89,7 +89,8 @@ func TestPoliciesOff(t *testing.T) {
 	files, _ := readCase(t, "testdata/policies-invalid.txtar")
 	files = append(files, schema.File{Path: "syntax.yaml", Content: []byte(unclosedPolicy)})
 
-	for _, cluster := range []string{clusterWith("ignoreKinds: [NetworkPolicy]"), clusterWith("networkPolicy: off"), clusterWith(`networkPolicy: "off"`)} {
+	for _, fields := range []string{"ignoreKinds: [NetworkPolicy]", "networkPolicy: off", `networkPolicy: "off"`} {
+		cluster := clusterWith(fields)
 		files[0].Content = []byte(cluster)
 
 		config, diagnostics := newParser(t).Parse(files)

@@ -8,6 +8,7 @@ import (
 func TestForeignRestrictionsOfServices(t *testing.T) {
 	const (
 		cloud   = "service.beta.kubernetes.io/"
+		ranged  = "type: LoadBalancer, loadBalancerSourceRanges: "
 		cluster = "[10.0.0.1/32 10.244.0.0/16]"
 		open    = "[]"
 	)
@@ -17,8 +18,8 @@ func TestForeignRestrictionsOfServices(t *testing.T) {
 		{"annotations: {" + cloud + "aws-load-balancer-scheme: internal}", "type: NodePort", cluster},
 		{"annotations: {networking.gke.io/load-balancer-type: Internal}", "externalIPs: [198.51.100.1]", cluster},
 		{"labels: {" + cloud + `azure-load-balancer-internal: "true"}`, "type: LoadBalancer", cluster},
-		{"annotations: {service.cilium.io/src-ranges-policy: deny}", "type: LoadBalancer, loadBalancerSourceRanges: [203.0.113.0/24]", cluster},
-		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, "type: LoadBalancer, loadBalancerSourceRanges: [0.0.0.0/0]", "[0.0.0.0/0]"},
+		{"annotations: {service.cilium.io/src-ranges-policy: deny}", ranged + "[203.0.113.0/24]", cluster},
+		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, ranged + "[0.0.0.0/0]", "[0.0.0.0/0]"},
 		{"annotations: {" + cloud + "load-balancer-source-ranges: 10.0.0.0/8}", "type: NodePort", "[10.0.0.0/8]"},
 		{"", "type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]", "[10.0.0.0/8]"},
 		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, "type: ClusterIP", open},

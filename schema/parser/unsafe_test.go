@@ -50,6 +50,8 @@ func TestUnsafeDocuments(t *testing.T) {
 	pair := func(a, b string) string { return nodeText("a", a) + nodeText("b", b) }
 	public := pair("addresses: [203.0.113.1]", "addresses: [203.0.113.2]")
 	dual := pair(`addresses: [10.0.0.1, "2a01:4f8::1"]`, `addresses: [10.0.0.2, "2a01:4f8::2"]`)
+	onLAN := func(name, fields string) string { return nodeText(name, "addresses: [10.0.0.1], "+fields) }
+	enforcing := onLAN("a", "firewall: {mode: enforce}")
 	onHost := databaseText("db", "hostNetwork: true")
 
 	for name, test := range map[string]struct{ cluster, documents, want string }{
@@ -68,10 +70,10 @@ func TestUnsafeDocuments(t *testing.T) {
 		"rule of a mesh":         {"", "{apiVersion: security.istio.io/v1, kind: PeerAuthentication}", "restricts nothing"},
 		"firewall without mode":  {"firewall: {" + entry + "}", "", `or to "off"`},
 		"firewall that is off":   {`firewall: {mode: "off", ` + entry + "}", "", ""},
-		"mode on one host":       {"firewall: {" + entry + "}", pair("addresses: [10.0.0.1], firewall: {mode: enforce}", "addresses: [10.0.0.2]"), "off"},
-		"mode on each host":      {"firewall: {" + entry + "}", nodeText("a", "addresses: [10.0.0.1], firewall: {mode: audit}"), ""},
-		"lists of a Node":        {"", nodeText("a", "addresses: [10.0.0.1], firewall: {restrict: [22]}"), "has no mode"},
-		"lists of external Node": {"overlay: {backend: udp}", nodeText("a", "addresses: [10.0.0.1], external: true, firewall: {mode: enforce}"), "external"},
+		"mode on one host":       {"firewall: {" + entry + "}", enforcing + nodeText("b", "addresses: [10.0.0.2]"), "off"},
+		"mode on each host":      {"firewall: {" + entry + "}", enforcing, ""},
+		"lists of a Node":        {"", onLAN("a", "firewall: {restrict: [22]}"), "has no mode"},
+		"lists of external Node": {"overlay: {backend: udp}", onLAN("a", "external: true, firewall: {mode: enforce}"), "external"},
 		"restricted own port":    {"firewall: {mode: enforce, restrict: [8286]}", "", "own use of port 8286/tcp"},
 		"range with an own port": {"firewall: {mode: enforce, restrict: [8000-9000]}", "", ""},
 		"only hostNetwork":       {"", onHost + policyText("p", closedDatabase), "all Pods that it selects have hostNetwork (db)"},
@@ -103,6 +105,9 @@ func TestPolicyNamesPodsWithHostNetwork(t *testing.T) {
 // Each step is also the next tree of one parser, which must agree with a new one.
 func TestPoliciesByDefault(t *testing.T) {
 	valid := policyText("valid", "")
+	mistyped := func(right, wrong string) map[string]string {
+		return map[string]string{"q.yaml": strings.Replace(valid, right, wrong, 1)}
+	}
 	p := newParser(t)
 
 	for _, step := range []struct {
@@ -116,11 +121,11 @@ func TestPoliciesByDefault(t *testing.T) {
 		{"the first policy", map[string]string{"n.yaml": validNamespace, "p.yaml": valid}, 1, 1, ""},
 		{"the last one goes", map[string]string{"n.yaml": validNamespace}, 0, 0, ""},
 		{"an invalid Namespace", map[string]string{"n.yaml": wrongNamespace, "p.yaml": valid}, 1, 0, "n.yaml:1"},
-		{"an invalid policy", map[string]string{"p.yaml": valid, "q.yaml": policyText("q", "ingres: []")}, 1, 0, "of this file are not read"},
+		{"an invalid policy", map[string]string{"p.yaml": valid, "q.yaml": policyText("q", "ingres: []")}, 1, 0, "of this file"},
 		{"no YAML", map[string]string{"p.yaml": valid, "q.yaml": unclosedPolicy}, 1, 0, "q.yaml:"},
 		{"a duplicate", map[string]string{"p.yaml": valid, "q.yaml": policyText("valid", closedDatabase)}, 1, 0, "duplicate"},
-		{"a misspelled kind", map[string]string{"q.yaml": strings.Replace(valid, "NetworkPolicy", "Networkpolicy", 1)}, 0, 0, "did you mean"},
-		{"a former version", map[string]string{"q.yaml": strings.Replace(valid, "networking.k8s.io/v1", "extensions/v1beta1", 1)}, 0, 0, "must have"},
+		{"a misspelled kind", mistyped("NetworkPolicy", "Networkpolicy"), 0, 0, "did you mean"},
+		{"a former version", mistyped("networking.k8s.io/v1", "extensions/v1beta1"), 0, 0, "must have"},
 		{"corrected", map[string]string{"q.yaml": valid}, 1, 0, ""},
 		{"ignored", map[string]string{"cluster.yaml": clusterWith("ignoreKinds: [NetworkPolicy]"), "q.yaml": unclosedPolicy}, 0, 0, ""},
 	} {

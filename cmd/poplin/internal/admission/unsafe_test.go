@@ -10,6 +10,8 @@ import (
 func TestOnlyANewUnsafeDocumentIsHeldBack(t *testing.T) {
 	const cluster = "--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, " +
 		"spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], removalLimit: 9}}\n"
+	const policy = "--- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p}, "
+
 	node := func(n string) string {
 		return "--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: n" + n + "}, spec: {addresses: [203.0.113." + n + "]}}\n"
 	}
@@ -31,7 +33,7 @@ func TestOnlyANewUnsafeDocumentIsHeldBack(t *testing.T) {
 		"a public node is revoked":  {node("1") + node("2") + node("3"), node("2") + node("3"), ""},
 		"a second patch":            {patches("{path: a}"), patches("{path: a}, {path: b}"), "patches[1]"},
 		"the first of two is gone":  {patches("{path: a}, {path: b}"), patches("{path: b}"), ""},
-		"a mistake in a new policy": {"", "--- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p}, spce: {}}", "spce"},
+		"a mistake in a new policy": {"", policy + "spce: {}}", "spce"},
 	} {
 		got := Check(goldentest.Config(t, cluster+test.before), goldentest.Config(t, cluster+test.after))
 		if (got == "") != (test.reason == "") || !strings.Contains(got, test.reason) {

@@ -11,7 +11,8 @@ func TestUnsafeDocumentsFailValidateAndPlan(t *testing.T) {
 	inClone(t)
 	sh(t, addForeignPolicy)
 	expect(t, "validate network", 3, "^error: this document restricts nothing", "1 error")
-	expect(t, "plan --base HEAD --exit-code=false network", 3, "^error: this document restricts nothing", "will be held back: it adds an error")
+	expect(t, "plan --base HEAD --exit-code=false network", 3,
+		"^error: this document restricts nothing", "will be held back: it adds an error")
 
 	// Once nodes run with the error, they take other commits, and the plan still shows what these change.
 	sh(t, "true"+commitEdits+"; "+addPort)

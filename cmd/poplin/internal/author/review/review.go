@@ -155,7 +155,9 @@ func (c *Change) noteWarnings(before, after schema.Diagnostics) {
 		known[key{d.Object, d.Message}] = true
 	}
 
-	added := slices.DeleteFunc(after, func(d schema.Diagnostic) bool { return d.Severity == schema.Error || known[key{d.Object, d.Message}] })
+	added := slices.DeleteFunc(after, func(d schema.Diagnostic) bool {
+		return d.Severity == schema.Error || known[key{d.Object, d.Message}]
+	})
 	for _, d := range added[:min(len(added), maxWarnings)] {
 		c.notes = append(c.notes, strings.Replace(d.String(), "warning: ", "", 1))
 	}

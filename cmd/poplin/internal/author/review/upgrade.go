@@ -66,7 +66,8 @@ func closedServices(c *schema.Config) []planner.Consequence {
 	for _, s := range c.Services {
 		switch {
 		case s.ClosedBy != "":
-			out = append(out, harmful("only pods and nodes reach the Service %s (%s); without its %s, it stays open", s.Name, s.Place, s.ClosedBy))
+			out = append(out, harmful("only pods and nodes reach the Service %s (%s); without its %s, it stays open",
+				s.Name, s.Place, s.ClosedBy))
 		case len(s.SourceRanges) == 0:
 		case s.Type != schema.LoadBalancer:
 			out = append(out, harmful("the Service %s (%s) admits only its source ranges; without them, it stays open", s.Name, s.Place))

@@ -45,7 +45,8 @@ func NewCommand() *cobra.Command {
 		Long: "Check all documents below DIR, and print errors and warnings with file, line and\n" +
 			"column. This needs no daemon and no privileges.\n" + cmdutil.StdinUsage + "\n" +
 			"The input must be the whole tree, including the Cluster document.\n\n" +
-			"The exit code is 3 if there are errors: a node would reject the documents, hold\nthem back as unsafe, or refuse the compose files of a Project.",
+			"The exit code is 3 if there are errors: a node would reject the documents, hold\n" +
+			"them back as unsafe, or refuse the compose files of a Project.",
 		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
