@@ -46,7 +46,7 @@ func closeBypasses(base *builder, tables *reconciler.Group) (_ *reconciler.Group
 			What: "pods and containers of this node can bypass NetworkPolicy by forged addresses, link-local addresses and " +
 				"multicast, because the kernel has no nftables rules for bridges",
 			Remedy: "use a kernel with CONFIG_NF_TABLES_BRIDGE",
-		})
+		}.WithSeverity())
 	}
 	b.guardDocker()
 	b.keepBroadcasts()

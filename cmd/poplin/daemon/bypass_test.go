@@ -347,8 +347,8 @@ func TestBypassRulesOnlyWithPolicies(t *testing.T) {
 	h.inputs.NoBridgeRules = true
 	h.apply(t, schema.PolicyEnforce, false)
 	problems := planner.Compute(h.inputs, h.compiler).Problems
-	if !slices.ContainsFunc(problems, func(p record.Problem) bool { return p.Code == "policy-bypass" }) {
-		t.Error("no problem says that policies can be bypassed")
+	if !slices.ContainsFunc(problems, func(p record.Problem) bool { return p.Code == "policy-bypass" && p.WithSeverity().Critical }) {
+		t.Error("no critical problem says that policies can be bypassed")
 	}
 
 	h.inputs.NoBridgeRules = false

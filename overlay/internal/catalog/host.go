@@ -163,7 +163,7 @@ var hostProblems = []Problem{
 		Remedy:  "Use a kernel with `CONFIG_NF_TABLES_BRIDGE`.",
 	},
 	{
-		Code: "policy-bypass", Level: Warning,
+		Code: "policy-bypass", Level: Critical,
 		Meaning: "The kernel lacks nftables for bridges, so pods can bypass policies.",
 		Remedy:  "Use a kernel with `CONFIG_NF_TABLES_BRIDGE`.",
 	},
