@@ -25,15 +25,13 @@ func Restore(ctx context.Context, stateDir, runDir string, log *slog.Logger) err
 		return nil // a daemon owns the table, and removes it itself
 	}
 
-	if err := durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &f.state); err != nil {
+	var err error
+	if f.state, err = loadSaved(durable.OpenSpool(stateDir, runDir)); !f.state.Rules.IsOn() || table.IsLoaded() {
 		return err
-	}
-	if !f.state.Rules.IsOn() || table.IsLoaded() {
-		return nil
 	}
 
 	f.kernel.rules = f.state.Rules
-	return f.apply(ctx, f.state.Rules)
+	return errors.Join(err, f.apply(ctx, f.state.Rules))
 }
 
 // IsEnforced reports whether the host closes ports now, or will at its next boot.
