@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // maxEnvironment is the number of services in a namespace above which their
@@ -57,5 +59,25 @@ func (c *checker) entriesRule() {
 	if c.entries > maxEntries {
 		largest := slices.MaxFunc(c.services, func(a, b *document) int { return cmp.Compare(a.entries, b.entries) })
 		c.refuse(largest, "/spec/ports", "the services have more than %d endpoints, counted on each port and address and by weight; this one has %d", maxEntries, largest.entries)
+	}
+}
+
+// The limits of the source ranges of all services. At each of them, a node takes about 1.5 s to load the ranges.
+const (
+	maxRangedServices = 2_500
+	maxServiceRanges  = 50_000
+)
+
+// sourceRangesRule finds too many source ranges. Release 0.5.0 had no limit, so a node can run with them.
+func (c *checker) sourceRangesRule() {
+	services, ranges := 0, 0
+	for _, s := range c.config.Services {
+		services += min(len(s.SourceRanges), 1)
+		ranges += len(s.SourceRanges)
+	}
+
+	if services > maxRangedServices || ranges > maxServiceRanges {
+		c.flagUnsafe(c.cluster, "/kind", "%s have %d source ranges in all, and the limits are %d Services and %d ranges; combine them",
+			schema.Plural(services, "Service"), ranges, maxRangedServices, maxServiceRanges)
 	}
 }

@@ -2,6 +2,7 @@ package parser_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -51,5 +52,22 @@ func TestClosedServiceFollowsTheNodes(t *testing.T) {
 		if got := fmt.Sprint(mustParse(t, p, filesOf(tree)).Services[0].SourceRanges); got != "["+address+"/32 10.244.0.0/16]" {
 			t.Errorf("with the node %s, the clients are %s", address, got)
 		}
+	}
+}
+
+func TestLimitOfSourceRanges(t *testing.T) {
+	ranges := make([]string, 5000)
+	for i := range ranges {
+		ranges[i] = fmt.Sprintf("10.%d.%d.1/32", i/256, i%256)
+	}
+	service := serviceWith("", "type: NodePort, ports: [{port: 80}], loadBalancerSourceRanges: ["+strings.Join(ranges, ", ")+"]")
+
+	for count, want := range map[int]string{10: "", 11: "11 Services have 55000 source ranges"} {
+		tree := map[string]string{"cluster.yaml": base}
+		for i := range count {
+			tree[fmt.Sprint(i, ".yaml")] = strings.Replace(service, "name: web", fmt.Sprint("name: web-", i), 1)
+		}
+
+		wantUnsafe(t, tree, want)
 	}
 }

@@ -23,12 +23,13 @@ func (c *checker) flagUnsafe(doc *document, at syntax.Pointer, format string, ar
 	c.report(unsafeSeverity, doc, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
 }
 
-// unsafeRules runs the rules across documents that find something open.
+// unsafeRules runs the rules across documents that add to Config.Unsafe.
 func (c *checker) unsafeRules() {
 	c.clearTextRule()
 	c.firewallEffectRules()
 	c.hostNetworkPolicyRule()
 	c.kustomizationRule()
+	c.sourceRangesRule()
 }
 
 // settleUnsafe turns the unsafe findings into errors, and gives them to the Config. It reports whether the tree is valid.
