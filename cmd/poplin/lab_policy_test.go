@@ -16,6 +16,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -115,11 +116,26 @@ type labProbe struct {
 	connection modelConnection
 }
 
+// acknowledge makes the nodes take a world with rules that Kubernetes accepts, although they have no effect. A node holds it
+// back unless the last world had the same errors.
+func (l *policyLab) acknowledge(tree source.Tree) {
+	if config, _ := parser.New().Parse(tree.Files); config == nil || len(config.Unsafe) == 0 {
+		return
+	}
+
+	const script = `until poplin ack "$0" || poplin wait revision "$0" --timeout 200ms; do :; done`
+	for node := 1; node <= modelNodes; node++ {
+		_, err := l.run(node, "timeout", "2m", "sh", "-c", script, tree.Digest)
+		l.ts.Check(err)
+	}
+}
+
 // check applies a world, and compares the probes of all hosts with the model.
 func (l *policyLab) check(name string, w *modelWorld) {
 	l.write("world.yaml", w.documents())
 	tree, err := source.Read(l.dir)
 	l.ts.Check(err)
+	l.acknowledge(tree)
 	_, err = l.run(1, "poplin", "wait", "revision", tree.Digest, "--all", "--timeout", "2m")
 	l.ts.Check(err)
 
