@@ -31,7 +31,7 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 
 // closedSince050 has a function for each thing that release 0.5.0 left open.
 var closedSince050 = []func(*schema.Config) []planner.Consequence{
-	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks,
+	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks, closedRouting,
 }
 
 func harmful(format string, args ...any) planner.Consequence {
@@ -45,6 +45,14 @@ func closedUplinks(c *schema.Config) []planner.Consequence {
 
 	return []planner.Consequence{harmful("hosts on a node's other uplinks no longer reach pods, cluster IPs or networks behind it; "+
 		"`guardedLinks: underlay` in the Cluster (%s) keeps that open", c.Cluster.Place)}
+}
+
+// closedRouting is a minor effect, because it depends on the hosts alone.
+func closedRouting(*schema.Config) []planner.Consequence {
+	const what = "a node routes for its neighbours neither at boot, nor from a bridged uplink to the networks of Docker and podman, " +
+		"nor for IPv4 in a cluster without it; `net.ipv4.ip_forward = 1` in its /etc/sysctl.d keeps that open"
+
+	return []planner.Consequence{{What: what, Severity: planner.Info}}
 }
 
 // closedByPolicies also lists who loses access.
