@@ -93,7 +93,7 @@ func Join(h Host) (e Enrollment, err error) {
 		e.Warnings = append(e.Warnings, fmt.Sprintf("with %s, the cluster has public and private addresses; "+
 			"if NAT is between them, it must be a mesh: see docs/guides/mesh.md", own))
 	}
-	if !schema.IsBehindNAT(own) && h.Config.Cluster.Overlay.Backend != schema.BackendWireGuard {
+	if schema.IsPublic(own) && h.Config.Cluster.Overlay.Backend != schema.BackendWireGuard {
 		e.Warnings = append(e.Warnings,
 			fmt.Sprintf("%s is public, and traffic between pods is not encrypted: see docs/guides/overlay.md", own))
 	}
