@@ -21,16 +21,14 @@ func (f *Firewall) Problems(rounds.Snapshot) []record.Problem {
 	f.mu.Unlock()
 
 	var out []record.Problem
-	if what, isCritical := f.failure(); what != "" {
-		p := record.Problem{
-			Code: "firewall-incomplete", Subject: "host", What: what,
-			Remedy: "check that the kernel has the modules nft_fib_inet and nf_conntrack_netlink, " +
-				"and that no other program owns the table; the daemon keeps trying",
-		}
-		if isCritical {
-			p.Code = "firewall-failed"
-		}
-		out = append(out, p)
+	const remedy = "check that the kernel has the modules nft_fib_inet and nf_conntrack_netlink, " +
+		"and that no other program owns the table; the daemon keeps trying"
+
+	switch what, isCritical := f.failure(); {
+	case isCritical:
+		out = append(out, record.Problem{Code: "firewall-failed", Subject: "host", What: what, Remedy: remedy})
+	case what != "":
+		out = append(out, record.Problem{Code: "firewall-incomplete", Subject: "host", What: what, Remedy: remedy})
 	}
 
 	if (mode == schema.FirewallAudit || mode == schema.FirewallEnforce) && f.isSwitchedOff() {

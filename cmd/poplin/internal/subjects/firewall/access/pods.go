@@ -123,9 +123,7 @@ func (b *builder) addSSHExceptions(c *schema.Config) {
 	for _, g := range b.RestrictedSSH() {
 		peers := Grant{Reason: reasonPeerSSH, Kind: Cluster, Ports: g.Ports, To: g.To}
 		peers.From = lists.Map(peerAddresses(c, b.host), single)
-		if c.Cluster.Overlay.Mesh {
-			peers.From = append(peers.From, schema.MeshRange())
-		}
+		peers.From = append(peers.From, lists.Without(c.Cluster.InnerRanges(), c.Cluster.PodCIDRs)...)
 
 		kept := Grant{Reason: reasonKeptLogin, Kind: Cluster, Ports: g.Ports, To: g.To}
 		kept.From = lists.Map(b.host.KeptLogins, func(c contract.Client) netip.Prefix { return single(c.Address) })
