@@ -31,3 +31,14 @@ func TestPlanOfUpgradeHasTheFirewall(t *testing.T) {
 	write("{links: [poplin*, pop.*]}", "{ports: [2222], links: [poplin*, pop.*, docker0, br-*, podman*]}", "{ports: [30000/tcp]}")
 	expect(t, "plan --upgrade --fail-on harmful .", 0, "the ports in allow also open on containers")
 }
+
+func TestPlanOfUpgradeHasSSHBesideALoadBalancerWithItsPort(t *testing.T) {
+	t.Chdir(t.TempDir())
+
+	for _, port := range []string{"22", "2222"} {
+		documents := strings.NewReplacer("ENTRIES", "", "2222", port, "port: 80", "port: "+port).Replace(firewallOf050)
+		must(t, os.WriteFile("all.yaml", []byte(documents), 0o644))
+
+		expect(t, "plan --upgrade --fail-on harmful .", 1, "no longer reach SSH if it has the restricted port "+port+";")
+	}
+}

@@ -53,8 +53,8 @@ func closedOnHost(c *schema.Config, node string) (out []planner.Consequence) {
 
 	pod, container := c.Cluster.PodCIDRs[0].Addr().Next().Next(), netip.MustParseAddr("172.17.0.2")
 	drops := func(link string, from netip.Addr, port uint16) bool {
-		to := netip.AddrPortFrom(netip.IPv4Unspecified(), port)
-		return r.Drops(access.Packet{Link: link, Protocol: schema.TCP, Source: netip.AddrPortFrom(from, 0), Destination: to})
+		source, to := netip.AddrPortFrom(from, 0), netip.AddrPortFrom(netip.IPv4Unspecified(), port)
+		return r.ForPrograms().Drops(access.Packet{Link: link, Protocol: schema.TCP, Source: source, Destination: to})
 	}
 
 	if len(c.Nodes) != 1 && drops("poplin-wg", pod, unusedPort) {
@@ -71,7 +71,8 @@ func closedOnHost(c *schema.Config, node string) (out []planner.Consequence) {
 	return slices.Concat(out, closedNodePorts(c, r), changedRoutes(r))
 }
 
-// possibleSSHPorts returns the single TCP ports that a node restricts although no document uses them.
+// possibleSSHPorts returns the single TCP ports that a node restricts although no document needs that. restrict does not
+// apply to a load balancer, whose grant stays open to everybody.
 func possibleSSHPorts(c *schema.Config, node string) (ports []uint16) {
 	restricted := slices.Clone(c.Cluster.Firewall.Restrict)
 	if n := c.Node(node); n != nil {
@@ -80,7 +81,9 @@ func possibleSSHPorts(c *schema.Config, node string) (ports []uint16) {
 
 	grants := access.Compile(c, nil, access.AssumedHost(node)).Grants
 	for _, p := range restricted {
-		isUser := func(g access.Grant) bool { return g.Kind != access.Entry && slices.Contains(g.Ports, p) }
+		isUser := func(g access.Grant) bool {
+			return g.Kind != access.Entry && !g.Everybody && slices.Contains(g.Ports, p)
+		}
 		if p.Protocol == schema.TCP && p.First == p.Last && !slices.ContainsFunc(grants, isUser) {
 			ports = append(ports, p.First)
 		}

@@ -59,7 +59,7 @@ func (n Newcomer) nameContainers(ctx context.Context, served []host.Served) {
 
 // needsOf opens no port for which the Cluster has chosen the clients.
 func needsOf(c *schema.Config, inventory host.Inventory) access.Needs {
-	rules := access.Compile(c, nil, inventory.Host)
+	rules := access.Compile(c, nil, inventory.Host).ForPrograms()
 	needs := access.Needs{Doubts: inventory.Doubts}
 
 	chosen := slices.Clone(c.Cluster.Firewall.Restrict)

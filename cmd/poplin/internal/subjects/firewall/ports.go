@@ -190,6 +190,9 @@ func judge(r access.Ruleset, p view.Port) (view.Access, []view.Rule) {
 	if !r.IsOn() {
 		return view.Unfiltered, nil
 	}
+	if slices.ContainsFunc(addresses, netip.Addr.IsUnspecified) {
+		r = r.ForPrograms()
+	}
 
 	protocol := protocolOf(p)
 	verdict := view.Closed

@@ -141,8 +141,17 @@ func isCovered(r schema.AddrRange, prefixes []netip.Prefix) bool {
 	return false
 }
 
-// OpenPorts returns those of some TCP ports that all addresses of a family reach, on any link.
+// ForPrograms returns the rules without the grants for the addresses of Services and pods. A load balancer with the port 22
+// opens nothing for an SSH server that listens on all addresses.
+func (r Ruleset) ForPrograms() Ruleset {
+	r.Grants = lists.Filter(r.Grants, func(g Grant) bool { return g.Kind != Frontend || len(g.To) == 0 })
+	return r
+}
+
+// OpenPorts returns those of some TCP ports of programs that all addresses of a family reach, on any link.
 func (r Ruleset) OpenPorts(ports []uint16) []uint16 {
+	r = r.ForPrograms()
+
 	return lists.Filter(ports, func(port uint16) bool {
 		return !r.Enforces() || slices.ContainsFunc(r.Grants, func(g Grant) bool {
 			return g.IsForAll() && len(g.Links) == 0 && g.Opens(schema.TCP, netip.AddrPortFrom(netip.IPv6Unspecified(), port))

@@ -93,6 +93,8 @@ func (s Step) checkLogins(h contract.Host) (reasons []string) {
 
 // narrows reports whether a step closes a TCP port to anybody.
 func (s Step) narrows(port uint16) bool {
+	s = Step{s.Before.ForPrograms(), s.After.ForPrograms()}
+
 	opens := func(g access.Grant) bool {
 		return g.Opens(schema.TCP, netip.AddrPortFrom(netip.IPv6Unspecified(), port))
 	}

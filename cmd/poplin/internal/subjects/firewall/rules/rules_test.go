@@ -113,6 +113,26 @@ func TestLockOutIsHeldBack(t *testing.T) {
 	}
 }
 
+func TestLoadBalancerOnThePortOfSSHHidesNoLockOut(t *testing.T) {
+	withGit := func(settings string) *schema.Config {
+		c := parse(t, settings)
+		c.Services[0].LoadBalancerIPs = []netip.Addr{netip.MustParseAddr("192.0.2.240")}
+		c.Services[0].Ports[0].Port = 22
+		return c
+	}
+
+	h := contract.Host{Node: "alpha", SSHPorts: []uint16{22}, HasSSH: true}
+	h.LastLogin = contract.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP}
+	const restrict = "mode: enforce, restrict: [22]"
+
+	if got := CheckHost(withGit("mode: audit"), withGit(restrict), h); !strings.Contains(got, "lock out the SSH client") {
+		t.Errorf("SSH begins to be restricted: got %q", got)
+	}
+	if got := CheckHost(withGit(restrict+", allow: [{from: [198.51.100.7]}]"), withGit(restrict), h); got != "" {
+		t.Errorf("the list changes: got %q", got)
+	}
+}
+
 func TestSourceOfOtherSitesIsHeldBack(t *testing.T) {
 	before, after := parse(t, "mode: enforce"), parse(t, "mode: enforce, restrict: [9418], allow: [{from: [nodes]}]")
 	before.Cluster.Overlay.Mesh = true
