@@ -99,7 +99,8 @@ func TestEnrollKeepsServedPortsOpen(t *testing.T) {
 		dir, state := t.TempDir(), t.TempDir()
 		must(t, os.WriteFile(filepath.Join(dir, "cluster.yaml"), fmt.Appendf(nil, cluster, settings), 0o644))
 
-		code, out, errs := command(t, "enroll", "--node", "beta", "--underlay", "eth0", "--config", dir, "--state-dir", state, "--run-dir", state)
+		code, out, errs := command(t, "enroll", "--node", "beta", "--underlay", "eth0",
+			"--config", dir, "--state-dir", state, "--run-dir", state)
 		if code != exit.Done || !strings.Contains(errs, output) {
 			t.Fatalf("%s: code %d: %s", settings, code, errs)
 		}
