@@ -56,6 +56,8 @@ type Config struct {
 	// effect. They are sorted by place, and their Object and Path stay the same while other documents change.
 	// Nodes can run such documents, so that a revocation never waits for a correction.
 	Unsafe Diagnostics
+	// BarredPolicies name the NetworkPolicy documents that are not read because of such an error. They are sorted.
+	BarredPolicies []string
 
 	Counts
 

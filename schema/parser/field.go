@@ -44,8 +44,8 @@ func checkAnnotations(n *syntax.Node, known []string) (errors []conform.Finding,
 			message := fmt.Sprintf("unknown annotation %q", key) + DidYouMean(key, known)
 			errors = append(errors, conform.Finding{At: at.Field(key), OnKey: true, Message: withUpgradeHint(message)})
 		case restrictsAccess(key, value.Text):
-			reason := "Poplin does not enforce this restriction; use loadBalancerSourceRanges or a NetworkPolicy"
-			harmless = append(harmless, conform.HarmlessUse{At: at.Field(key), Name: abbreviate(at.Field(key).Path(nil)), Reason: reason})
+			name := abbreviate(at.Field(key).Path(nil))
+			harmless = append(harmless, conform.HarmlessUse{At: at.Field(key), Name: name, Reason: unenforcedRestriction})
 		default:
 			foreign = true
 		}
@@ -72,6 +72,8 @@ func policyAnnotations(n *syntax.Node, k documentKind) []conform.Finding {
 	}
 	return found.unsafe
 }
+
+const unenforcedRestriction = "Poplin does not enforce this restriction; use loadBalancerSourceRanges or a NetworkPolicy"
 
 const usedAnnotations = "only annotations that start with poplin/ are used, " +
 	"and on Services also load-balancer-source-ranges and MetalLB's loadBalancerIPs"

@@ -1,7 +1,6 @@
 package parser
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"path"
@@ -29,6 +28,7 @@ type parsedFile struct {
 
 	enables           features // by a Cluster, also by an invalid one
 	enforcesByDefault bool     // a Cluster leaves policies to the default
+	barredPolicies    []string // for schema.Config.BarredPolicies
 	hasPolicy         bool     // a document is a NetworkPolicy, whether or not it is read
 
 	reads         kindFilter
@@ -172,45 +172,6 @@ func (p *Parser) parseFile(file *parsedFile) {
 	file.dependsOnMode = file.dependsOnMode || file.diagnostics.Errors() > 0
 }
 
-// addForeign records a document that cutForeign has found, or a whole file of foreignFiles.
-func (f *fileParser) addForeign(d foreignDocument) {
-	f.ignoreKind(d.kind, d.Position, func() schema.Name {
-		metadata := valueOf(looseYAML(d.text), "metadata")
-		return schema.Name{Namespace: valueOf(metadata, "namespace").Value, Name: valueOf(metadata, "name").Value}
-	})
-
-	switch d.kind {
-	case kustomization, fluxKustomization:
-		f.addKustomization(d.kind, d.text, d.firstLine)
-	case secretKind:
-		f.addSecret(d, nil)
-	}
-}
-
-// addParsedForeign records a foreign document that cutForeign does not find, such as an item of a List.
-func (f *fileParser) addParsedForeign(kind string, n *syntax.Node, at syntax.Position) {
-	f.ignoreKind(kind, at, func() schema.Name {
-		metadata := n.Get("metadata")
-		return schema.Name{Namespace: metadata.String("namespace"), Name: metadata.String("name")}
-	})
-
-	switch kind {
-	case kustomization, fluxKustomization:
-		f.addParsedKustomization(kind, n)
-	case secretKind:
-		f.addSecret(foreignDocument{Position: at}, n)
-	}
-}
-
-// flagAppendedText finds UTF-16 that Windows PowerShell has appended to a foreign document. The documents in that text
-// are not read, and may be policies.
-func (f *fileParser) flagAppendedText(d foreignDocument) {
-	if before, _, found := bytes.Cut(d.text, []byte{0}); found {
-		at := syntax.Position{Line: d.firstLine + bytes.Count(before, newline), Column: 1, Width: 1}
-		f.add(unsafeSeverity, located{Position: at}, "text with null bytes is not read; save the file as UTF-8")
-	}
-}
-
 func (f *fileParser) add(s schema.Severity, l located, message string) {
 	f.file.diagnostics = append(f.file.diagnostics, f.file.diagnostic(s, l, message))
 }
@@ -247,7 +208,6 @@ func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 		return
 	}
 	f.addFindings(doc, n, findings{errors: errors, unsafe: policyAnnotations(n, k)})
-	f.addHarmless(doc, n, harmless)
 	doc.invalid = n.Damaged || len(errors) > 0
 	switch {
 	case doc.invalid:
@@ -259,6 +219,7 @@ func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 	default:
 		f.convert(doc, n)
 	}
+	f.addHarmless(doc, n, harmless)
 }
 
 // kind returns the kind of a document, if it is supported.
@@ -328,6 +289,10 @@ func (f *fileParser) addFindings(doc *document, n *syntax.Node, found findings) 
 
 func (f *fileParser) addHarmless(doc *document, n *syntax.Node, uses []conform.HarmlessUse) {
 	for _, use := range uses {
+		if use.Reason == unenforcedRestriction && doc.isClosed() { // that has a warning of its own
+			continue
+		}
+
 		f.ignore(ignoredKey{name: use.Name, reason: use.Reason}, func() located {
 			l := locate(n, doc.object(), conform.Finding{At: use.At})
 			if k := n.At(use.At.Parent()).Key(use.At.Last()); k != nil {
@@ -335,30 +300,6 @@ func (f *fileParser) addHarmless(doc *document, n *syntax.Node, uses []conform.H
 			}
 			return l
 		})
-	}
-}
-
-// ignoreKind records a document of a foreign kind. Few kinds need the name of the document, which is costly to read.
-func (f *fileParser) ignoreKind(kind string, at syntax.Position, name func() schema.Name) {
-	reason := foreignReasons[kind]
-	if _, group, _ := strings.Cut(kind, "."); group == ownGroup {
-		reason = newerKind
-	}
-	if isOtherPolicy(kind) || slices.Contains(accessRules, kind) {
-		reason = otherPolicy
-	}
-
-	key := ignoredKey{abbreviate(kind), reason, true}
-	f.file.dependsOnMode = true
-	f.file.hasPolicy = f.file.hasPolicy || mayBePolicy(key.name)
-	f.ignore(key, func() located { return located{Position: at} })
-
-	if reason == otherPolicy {
-		object := strings.TrimSpace(kind + " " + strings.TrimPrefix(name().String(), "/"))
-		message := fmt.Sprintf("this document restricts nothing: %s; write one, or add %s to spec.ignoreKinds of the Cluster", reason, kind)
-
-		found := f.file.ignored[key]
-		found.each = append(found.each, f.file.diagnostic(unsafeSeverity, located{Position: at, object: object}, message))
 	}
 }
 

@@ -31,7 +31,7 @@ type kustomizationDocument struct {
 	fields []kustomizationField
 	// unreadable is the place of a kustomization that is no YAML, and otherwise zero.
 	unreadable syntax.Position
-	// isFlux marks a Kustomization of Flux. Its path begins in the repository, so it may concern any document of the tree.
+	// isFlux marks a Kustomization of Flux. Its fields are those of its spec.
 	isFlux bool
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -52,7 +53,7 @@ func (c *checker) flagEdits(k *kustomizationDocument, documents []*document, rep
 			}
 
 			reported[edit{k, i, j}] = true
-			c.flagKustomization(k, field, "Poplin does not run kustomize, and uses "+doc.object()+" without "+partOf(field, j))
+			c.flagKustomization(k, field, "Poplin does not run kustomize, although "+partOf(field, j)+" may change "+doc.object())
 		}
 	}
 }
@@ -92,14 +93,37 @@ func (c *checker) buildOf(k *kustomizationDocument) *build {
 	c.addResources(b, k, true)
 
 	if k.isFlux || !k.has("resources", "bases") && !k.isComponent() {
-		prefix := strings.TrimPrefix(k.pathOf(".")+"/", "./")
-		for _, f := range c.files {
-			if k.isFlux || strings.HasPrefix(f.path, prefix) {
-				b.documents = append(b.documents, f.documents...)
-			}
+		dir := k.pathOf(".")
+		if k.isFlux {
+			dir = c.fluxDirectory(k)
+		}
+
+		for _, f := range c.filesBelow(dir) {
+			b.documents = append(b.documents, f.documents...)
 		}
 	}
 	return b
+}
+
+// filesBelow returns the files of a directory of the tree and of all below it.
+func (c *checker) filesBelow(dir string) []*parsedFile {
+	return lists.Filter(c.files, func(f *parsedFile) bool { return dir == "." || strings.HasPrefix(f.path, dir+"/") })
+}
+
+// fluxDirectory returns the directory of the tree that a Kustomization of Flux builds. Its path begins in the repository,
+// of which the tree may be a part. So the longest end of that path counts which the tree has, or else the whole tree.
+func (c *checker) fluxDirectory(k *kustomizationDocument) string {
+	i := slices.IndexFunc(k.fields, func(f kustomizationField) bool { return f.is("path") })
+	if i < 0 {
+		return "."
+	}
+
+	for dir := path.Clean(k.fields[i].value.Value); dir != ""; _, dir, _ = strings.Cut(dir, "/") {
+		if len(c.filesBelow(dir)) > 0 {
+			return dir
+		}
+	}
+	return "."
 }
 
 // has reports whether the kustomization has one of some fields.
@@ -159,13 +183,11 @@ func (c *checker) changedBy(k *kustomizationDocument, field kustomizationField, 
 			out = append(out, first(c.targetsOf(k, cmp.Or(item.Alias, item))))
 		}
 		return out
-	case k.isFlux:
-		return nil
-	case field.is("namespace"):
+	case field.is("namespace", "targetNamespace"):
 		changes = func(doc *document) bool { return doc.kind.namespaced && doc.meta.Namespace != field.value.Value }
 	case field.is("vars"):
 		changes = func(doc *document) bool { return bytes.Contains(text.Decode(doc.file.content), []byte("$(")) }
-	case field.is("components") && slices.ContainsFunc(field.value.Content, k.isOutside), field.is(wholesaleFields...):
+	case field.is("components") && (k.isFlux || slices.ContainsFunc(field.value.Content, k.isOutside)), field.is(wholesaleFields...):
 		changes = func(*document) bool { return true }
 	default: // such as images and configMapGenerator, which concern only containers
 		return nil
@@ -176,7 +198,7 @@ func (c *checker) changedBy(k *kustomizationDocument, field kustomizationField, 
 
 // wholesaleFields may change any resource of a kustomization. A merge key may bring any field.
 var wholesaleFields = []string{
-	"namePrefix", "nameSuffix", "labels", "commonLabels", "commonAnnotations", "transformers", "<<",
+	"namePrefix", "nameSuffix", "labels", "commonLabels", "commonAnnotations", "commonMetadata", "transformers", "<<",
 	"patches", "patchesStrategicMerge", "patchesJson6902", "replacements", // if they are no lists
 }
 

@@ -38,12 +38,12 @@ func TestKustomizationsThatChangeDocuments(t *testing.T) {
 		kind      = "apiVersion: kustomize.config.k8s.io/v1beta1, kind: Kustomization"
 		flux      = "apiVersion: kustomize.toolkit.fluxcd.io/v1, kind: Kustomization"
 		top       = "kustomization.yaml"
-		changed   = "uses Service default/web without"
+		changed   = "may change Service default/web"
 		workloads = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}}"
 	)
 
 	for _, test := range []struct{ path, content, want string }{
-		{top, "{resources: [base], namespace: shop}", changed + " the field namespace"},
+		{top, "{resources: [base], namespace: shop}", "the field namespace " + changed},
 		{top, "{resources: [base], namespace: default}", ""},
 		{top, "{resources: [base/web.yaml], commonLabels: {a: b}}", changed},
 		{top, "{resources: [workloads.yaml], namespace: shop, namePrefix: a}", ""},
@@ -68,6 +68,9 @@ func TestKustomizationsThatChangeDocuments(t *testing.T) {
 		{"base/other.yaml", "{apiVersion: v1, kind: List, items: [{" + kind + ", namePrefix: a}]}", changed},
 		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./apps, patches: [{target: {kind: Service}}]}}", "spec.ignoreKinds"},
 		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./apps, patches: [{target: {kind: Deployment}}]}}", ""},
+		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./network/base, targetNamespace: shop}}", changed},
+		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./base, commonMetadata: {annotations: {a: b}}}}", changed},
+		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./component, targetNamespace: shop, interval: 1m}}", ""},
 	} {
 		t.Run(test.content, func(t *testing.T) {
 			wantUnsafe(t, map[string]string{

@@ -45,6 +45,11 @@ func (p *Parser) reconsiderPolicies(c *checker) *checker {
 		effect = "the policies and Namespaces of this file are not read"
 	}
 
+	for _, f := range without.files {
+		without.config.BarredPolicies = append(without.config.BarredPolicies, f.barredPolicies...)
+	}
+	slices.Sort(without.config.BarredPolicies)
+
 	for _, d := range c.diagnostics {
 		if d.Severity == schema.Error {
 			d.Severity = unsafeSeverity

@@ -79,7 +79,7 @@ func isOtherPolicy(name string) bool {
 // accessRules are kinds of other projects that restrict connections, besides those of isOtherPolicy.
 var accessRules = []string{
 	"AuthorizationPolicy.security.istio.io", "AuthorizationPolicy.policy.linkerd.io",
-	"PeerAuthentication.security.istio.io", "RequestAuthentication.security.istio.io",
+	"PeerAuthentication.security.istio.io", "RequestAuthentication.security.istio.io", "Sidecar.networking.istio.io",
 	"Server.policy.linkerd.io", "ServerAuthorization.policy.linkerd.io", "ServiceIntentions.consul.hashicorp.com",
 	"MeshTrafficPermission.kuma.io", "TrafficPermission.kuma.io", "TrafficTarget.access.smi-spec.io",
 	"EgressFirewall.k8s.ovn.org", "HostEndpoint.projectcalico.org", "HostEndpoint.crd.projectcalico.org",

@@ -48,15 +48,14 @@ func (d *serviceDraft) isExposed() bool {
 	return d.service.Type == schema.NodePort || d.service.Type == schema.LoadBalancer || len(d.service.ExternalIPs) > 0
 }
 
-// invertRangesKey is the annotation with which Cilium denies the source ranges, and admits all other clients.
-const invertRangesKey = "service.cilium.io/src-ranges-policy"
+// denyingWords are in the names of the annotations that deny some clients. Source ranges cannot stand for these.
+var denyingWords = []string{"deny-rules", "denylist", "blacklist", "src-ranges-policy"}
 
 // foreignRestriction closes a service to the outside if it asks for a restriction that Poplin lacks, and has no source ranges
 // in its place. Templates sometimes put the annotations of clouds among the labels.
 func (c *conversion) foreignRestriction(out *serviceDraft) {
 	metadata := c.root.Get("metadata")
-	isInverted := strings.EqualFold(metadata.Get("annotations").String(invertRangesKey), "deny")
-	if !out.isExposed() || len(out.service.SourceRanges) > 0 && !isInverted {
+	if !out.isExposed() {
 		return
 	}
 
@@ -68,13 +67,14 @@ func (c *conversion) foreignRestriction(out *serviceDraft) {
 			if field == "labels" {
 				isForeign = strings.HasPrefix(key, "service.beta.kubernetes.io/")
 			}
-			if !isForeign || !restrictsAccess(key, values[key]) {
+			isReplaced := len(out.service.SourceRanges) > 0 && !containsAny(key, denyingWords)
+			if !isForeign || isReplaced || !restrictsAccess(key, values[key]) {
 				continue
 			}
 
 			out.service.ClosedBy = abbreviate(key)
 			c.warnUnapplied(syntax.Pointer("/metadata").Field(field, key), "Poplin lacks this restriction, so only pods and nodes reach "+
-				"the Service; remove it, and list the clients in spec.loadBalancerSourceRanges of a LoadBalancer or NodePort")
+				"the Service; remove it, and list the clients in source ranges")
 			return
 		}
 	}
@@ -134,13 +134,14 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 // and service meshes restrict access.
 var restrictingWords = []string{
 	"source-range", "sourcerange", "src-range", "whitelist", "allowlist", "allow-list", "blacklist", "denylist", "deny-",
-	"allow-rules", "allowed-", "-acl", "/acl", "firewall", "security-group", "network-policy", "inbound-policy",
+	"allow-rules", "allowed-", "-acl", "/acl", ".acl", "firewall", "security-group", "network-policy", "inbound-policy",
 	"-internal", "/internal", "-private", "disable-public",
 }
 
 // harmlessWords are in the names of annotations that have one of restrictingWords, but leave the public address open.
 var harmlessWords = []string{
 	"use-private-ip", "disable-private-ingress", "private-ipv4-addresses", "manage-backend-security-group", "internal-traffic-policy",
+	"firewall-managed", "emberstack.com/",
 }
 
 // restrictsAccess reports whether a foreign annotation seems to keep clients out.
@@ -148,17 +149,22 @@ func restrictsAccess(key, value string) bool {
 	key = strings.ToLower(key)
 	value = strings.ToLower(value)
 	prefix, _, _ := strings.Cut(key, "/")
-	has := func(word string) bool { return strings.Contains(key, word) }
 
-	isOff := slices.Contains([]string{"", "false", "off", "no", "0", "none", "disabled", "all-unauthenticated"}, value)
-	if isOff || toolPrefix().MatchString(prefix) || slices.ContainsFunc(harmlessWords, has) {
+	isOff := slices.Contains([]string{"", "false", "off", "no", "0", "none", "disabled", "allow", "all-unauthenticated"}, value)
+	allowsAll := value == "0.0.0.0/0" && containsAny(key, []string{"allow", "whitelist"})
+	if isOff || allowsAll || toolPrefix().MatchString(prefix) || containsAny(key, harmlessWords) {
 		return false
 	}
 
 	// Such as aws-load-balancer-scheme: internal.
-	if has("balancer") && (value == "internal" || value == "intranet" || value == "private") {
+	isInner := slices.Contains([]string{"internal", "intranet", "private", "clusterip"}, value)
+	if isInner && containsAny(key, []string{"balancer", "address-pool", "service.cilium.io/type"}) {
 		return true
 	}
 
-	return slices.ContainsFunc(restrictingWords, has)
+	return containsAny(key, restrictingWords)
+}
+
+func containsAny(s string, words []string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(s, word) })
 }

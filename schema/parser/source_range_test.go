@@ -22,6 +22,10 @@ func TestForeignRestrictionsOfServices(t *testing.T) {
 		{"annotations: {service.cilium.io/src-ranges-policy: deny}", ranged + "[203.0.113.0/24]", cluster},
 		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, ranged + "[0.0.0.0/0]", "[0.0.0.0/0]"},
 		{"annotations: {" + cloud + "load-balancer-source-ranges: 10.0.0.0/8}", "type: NodePort", "[10.0.0.0/8]"},
+		{"annotations: {" + cloud + "do-loadbalancer-deny-rules: cidr:192.0.2.0/25}", ranged + "[192.0.2.0/24]", cluster},
+		{"annotations: {metallb.io/address-pool: internal}", "type: LoadBalancer", cluster},
+		{`annotations: {kubernetes.digitalocean.com/firewall-managed: "true"}`, "type: NodePort", open},
+		{"annotations: {" + cloud + "azure-allowed-ip-ranges: 0.0.0.0/0}", "type: LoadBalancer", open},
 		{"", "type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]", "[10.0.0.0/8]"},
 		{"annotations: {" + cloud + `aws-load-balancer-internal: "true"}`, "type: ClusterIP", open},
 		{"annotations: {" + cloud + `aws-load-balancer-internal: "false"}`, "type: LoadBalancer", open},
@@ -30,11 +34,14 @@ func TestForeignRestrictionsOfServices(t *testing.T) {
 		{"annotations: {external-dns.alpha.kubernetes.io/internal-hostname: a.test}", "type: LoadBalancer", open},
 		{`labels: {example.com/internal: "true"}`, "type: LoadBalancer", open},
 	} {
-		config := mustParse(t, newParser(t), filesOf(map[string]string{
+		config, diagnostics := newParser(t).Parse(filesOf(map[string]string{
 			"cluster.yaml": clusterWith("externalIPCIDRs: [198.51.100.0/24]") + nodeText("a", "addresses: [10.0.0.1]"),
 			"web.yaml":     serviceWith(test.metadata, test.spec+", ports: [{port: 80}]"),
 		}))
 
+		if config == nil || test.want == cluster && strings.Contains(fmt.Sprint(diagnostics), "does not enforce") {
+			t.Fatalf("%s, %s: %v", test.metadata, test.spec, diagnostics)
+		}
 		if got := fmt.Sprint(config.Services[0].SourceRanges); got != test.want {
 			t.Errorf("%s, %s: the clients are %s, want %s", test.metadata, test.spec, got, test.want)
 		}

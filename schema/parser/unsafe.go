@@ -28,6 +28,7 @@ func (c *checker) unsafeRules() {
 	c.clearTextRule()
 	c.firewallEffectRules()
 	c.hostNetworkPolicyRule()
+	c.hiddenExceptionRule()
 	c.kustomizationRule()
 	c.sourceRangesRule()
 }

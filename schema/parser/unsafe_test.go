@@ -52,6 +52,9 @@ func TestUnsafeDocuments(t *testing.T) {
 	dual := pair(`addresses: [10.0.0.1, "2a01:4f8::1"]`, `addresses: [10.0.0.2, "2a01:4f8::2"]`)
 	onLAN := func(name, fields string) string { return nodeText(name, "addresses: [10.0.0.1], "+fields) }
 	enforcing := onLAN("a", "firewall: {mode: enforce}")
+	allBut := func(ranges string) string {
+		return policyText("p", "ingress: [{from: [{ipBlock: {cidr: 0.0.0.0/0, except: ["+ranges+"]}}]}]")
+	}
 	onHost := databaseText("db", "hostNetwork: true")
 
 	for name, test := range map[string]struct{ cluster, documents, want string }{
@@ -82,6 +85,10 @@ func TestUnsafeDocuments(t *testing.T) {
 		"policy that allows all": {"", onHost + policyText("p", closedDatabase+", ingress: [{}]"), ""},
 		"unlisted direction":     {"", policyText("p", "policyTypes: [Ingress], egress: [{ports: [{port: 53}]}]"), "does not have Egress"},
 		"unlisted, allows all":   {"", policyText("p", "policyTypes: [Ingress], egress: [{}]"), ""},
+		"excepted client":        {"clientCIDRs: [192.0.2.0/24]", allBut("192.0.2.7/32"), "also except podCIDRs"},
+		"excepted, with pods":    {"clientCIDRs: [192.0.2.0/24]", allBut("192.0.2.7/32, 10.0.0.0/8"), ""},
+		"excepted stranger":      {"clientCIDRs: [192.0.2.0/24]", allBut("198.51.100.7/32"), ""},
+		"excepted, no tunnel":    {"clientCIDRs: [192.0.2.0/24], overlay: {backend: host-gw}", allBut("192.0.2.7/32"), ""},
 		"empty egress":           {"", policyText("p", "egress: []"), "does not restrict egress"},
 		"policy of an annotation": {"", "{apiVersion: v1, kind: Pod, spec: {nodeName: a}, " +
 			"metadata: {name: a, annotations: {config.linkerd.io/default-inbound-policy: deny}}}", "write a NetworkPolicy"},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // checkUnsafe returns a reason if a revision adds an error to schema.Config.Unsafe. Those that the node runs with
@@ -32,7 +33,16 @@ func checkUnsafe(before, after *schema.Config) string {
 			break
 		}
 	}
-	return reason
+	return cmp.Or(reason, checkBarredPolicies(before, after))
+}
+
+// checkBarredPolicies returns a reason if an error that the node runs with would keep another policy from being read.
+func checkBarredPolicies(before, after *schema.Config) string {
+	added := lists.Without(after.BarredPolicies, before.BarredPolicies)
+	if len(added) == 0 {
+		return ""
+	}
+	return added[0] + " would not be enforced, because its file has an error"
 }
 
 // subjectOf returns the field of a document that an error is about. An error in the syntax has only its file.

@@ -45,6 +45,10 @@ func TestPlanOfUpgrade(t *testing.T) {
 		"only pods and nodes reach the Service default/internal.*aws-load-balancer-internal",
 		"default/ranged .* admits only its source ranges")
 
+	sh(t, "echo '{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy}' >wrong.yaml")
+	expect(t, "plan --upgrade .", 3, "begin to enforce 1 NetworkPolicy document; `networkPolicy: \"off\"`")
+	sh(t, "rm wrong.yaml")
+
 	// These are the lines that the plan has named.
 	sh(t, `sed -i 's/^  podCIDRs/  guardedLinks: underlay, networkPolicy: audit,\n&/; s/^  annotations.*/  }}/' all.yaml`)
 	expect(t, "plan --upgrade .", 0, "^No changes from release 0.5.0 to this release")

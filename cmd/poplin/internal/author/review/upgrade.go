@@ -21,7 +21,7 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 
 	p := api.Plan{
 		APIVersion: api.APIVersion, Kind: "Plan", From: "release " + record.PreviousRelease, Revision: "this release",
-		Operations: []api.Operation{}, Errors: config.Unsafe,
+		Operations: []api.Operation{}, Errors: config.Unsafe, Notes: []string{closedRouting},
 	}
 	for _, find := range closedSince050 {
 		p.Consequences = append(p.Consequences, find(config)...)
@@ -29,9 +29,13 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 	return p, nil
 }
 
+// closedRouting is only a note, because it depends on the hosts alone.
+const closedRouting = "a node no longer routes for its neighbours at boot, from a bridged uplink to the networks of Docker and podman, " +
+	"or for IPv4 in an IPv6 cluster; `net.ipv4.ip_forward = 1` in its /etc/sysctl.d keeps that open"
+
 // closedSince050 has a function for each thing that release 0.5.0 left open.
 var closedSince050 = []func(*schema.Config) []planner.Consequence{
-	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks, closedRouting,
+	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks,
 }
 
 func harmful(format string, args ...any) planner.Consequence {
@@ -47,14 +51,6 @@ func closedUplinks(c *schema.Config) []planner.Consequence {
 		"`guardedLinks: underlay` in the Cluster (%s) keeps that open", c.Cluster.Place)}
 }
 
-// closedRouting is a minor effect, because it depends on the hosts alone.
-func closedRouting(*schema.Config) []planner.Consequence {
-	const what = "a node routes for its neighbours neither at boot, nor from a bridged uplink to the networks of Docker and podman, " +
-		"nor for IPv4 in a cluster without it; `net.ipv4.ip_forward = 1` in its /etc/sysctl.d keeps that open"
-
-	return []planner.Consequence{{What: what, Severity: planner.Info}}
-}
-
 // closedByPolicies also lists who loses access.
 func closedByPolicies(c *schema.Config) []planner.Consequence {
 	if c.Cluster.NetworkPolicy != "" || len(c.Policies) == 0 {
@@ -65,8 +61,13 @@ func closedByPolicies(c *schema.Config) []planner.Consequence {
 	unread.Policies = nil
 	lost := slices.DeleteFunc(planner.CompareDocuments(&unread, c), func(x planner.Consequence) bool { return x.Access == "" })
 
-	return slices.Insert(lost, 0, harmful("nodes begin to enforce %s; `networkPolicy: audit` in the Cluster (%s) keeps all open, "+
-		"and records what they would deny", schema.Plural(len(c.Policies), "NetworkPolicy document"), c.Cluster.Place))
+	remedy := fmt.Sprintf("`networkPolicy: audit` in the Cluster (%s) keeps all open, and records what they would deny", c.Cluster.Place)
+	if len(c.BarredPolicies) > 0 || c.HasUnreadNamespaces() { // with audit, nodes would reject their errors
+		remedy = fmt.Sprintf("`networkPolicy: \"off\"` in the Cluster (%s) keeps all open", c.Cluster.Place)
+	}
+
+	count := schema.Plural(len(c.Policies), "NetworkPolicy document")
+	return slices.Insert(lost, 0, harmful("nodes begin to enforce %s; %s", count, remedy))
 }
 
 func closedServices(c *schema.Config) []planner.Consequence {

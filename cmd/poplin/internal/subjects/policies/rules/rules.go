@@ -79,6 +79,6 @@ func compareAccess(c *contract.Comparison) {
 // compareUnreadPolicies says that policies come or go although nodes do not read them.
 func compareUnreadPolicies(c *contract.Comparison, before, after *schema.Config) {
 	if was, now := before.UnreadPolicies()+len(before.Policies), after.UnreadPolicies(); was != now {
-		c.Add(contract.Other, "NetworkPolicies: %d instead of %d, without effect while spec.networkPolicy of the Cluster is off", now, was)
+		c.Add(contract.Other, "NetworkPolicies: %d instead of %d, without effect, because nodes do not read them", now, was)
 	}
 }
