@@ -37,7 +37,14 @@ func (t *Target) OtherChanges() (uint64, error) {
 
 // Filters lists other programs' base chains. The caller must close the result.
 func (t *Target) Filters() (*Filters, error) {
-	conn, err := nftables.New(nftables.AsLasting(), nftables.WithNetNSFd(t.netns))
+	return openFilters(t.netns, func(c *nftables.Chain) bool {
+		return c.Type == nftables.ChainTypeFilter && c.Table.Name != object.TableName && c.Table.Name != FirewallTable
+	})
+}
+
+// openFilters lists the base chains of a network namespace for which keep is true.
+func openFilters(netns int, keep func(*nftables.Chain) bool) (*Filters, error) {
+	conn, err := nftables.New(nftables.AsLasting(), nftables.WithNetNSFd(netns))
 	if err != nil {
 		return nil, fmt.Errorf("nftables: %w", err)
 	}
@@ -45,9 +52,7 @@ func (t *Target) Filters() (*Filters, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("nftables: chains: %w", err), conn.CloseLasting())
 	}
-	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool {
-		return c.Hooknum == nil || c.Type != nftables.ChainTypeFilter || c.Table.Name == object.TableName || c.Table.Name == FirewallTable
-	})
+	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return c.Hooknum == nil || !keep(c) })
 	return &Filters{conn, chains, map[chainKey][]*nftables.Rule{}}, nil
 }
 

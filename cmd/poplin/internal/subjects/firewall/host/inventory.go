@@ -11,6 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -68,7 +69,7 @@ func Inspect(ctx context.Context, node string) (Inventory, error) {
 	}
 
 	served := findServed(h, lists.Filter(slices.Concat(tcp, udp), func(l Listener) bool { return !links.isInside(l.Local.Addr()) }))
-	doubts := slices.Concat(links.doubts(ctx), doubtsOfProtocols(raw), doubtsOfPorts(served))
+	doubts := slices.Concat(links.doubts(ctx), doubtsOfProtocols(raw), doubtsOfPorts(served), doubtsOfTranslations(ctx))
 	return Inventory{Host: h, Served: served, Doubts: doubts}, nil
 }
 
@@ -117,6 +118,18 @@ func doubtsOfPorts(served []Served) (doubts []string) {
 		}
 	}
 	return doubts
+}
+
+// doubtsOfTranslations names the host's own DNAT and REDIRECT rules. Their ports have no socket, so they get no entry.
+func doubtsOfTranslations(ctx context.Context) []string {
+	chains, err := nft.PortForwardChains(ctx)
+	switch {
+	case len(chains) > 0:
+		return []string{"it forwards or redirects ports (chain " + strings.Join(chains, ", chain ") + ")"}
+	case err != nil:
+		return []string{"its NAT rules cannot be read (" + strings.ReplaceAll(err.Error(), "\n", ", ") + ")"}
+	}
+	return nil
 }
 
 // doubtsOfProtocols names the protocols without ports that the firewall would drop.
