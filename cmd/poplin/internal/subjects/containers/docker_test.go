@@ -112,7 +112,7 @@ func TestIdentify(t *testing.T) {
 
 // TestAddressOfEndedContainer checks that the next container with the address does not get the namespace of the last.
 func TestAddressOfEndedContainer(t *testing.T) {
-	d, client := newFake(nil)
+	d, client := newFake(func(string, routing) error { return nil })
 	start := func(namespace string) docker.Container {
 		c := container(namespace, namespace, "", "poplin 10.244.1.130")
 		c.Netns = filepath.Join(t.TempDir(), "netns")
@@ -171,7 +171,7 @@ func TestRoutesAreRetried(t *testing.T) {
 
 	failure = nil
 	d.admit()
-	if !d.admit() || len(d.Problems()) > 0 || calls != 2 {
+	if !d.admit() || len(d.Problems()) > 0 || calls != 4 { // each container fails once, and succeeds once
 		t.Errorf("%d calls, problems %v", calls, d.Problems())
 	}
 }

@@ -40,7 +40,7 @@ spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], runtimePods: [do
 		{container("web", "shop", "shop", "shop_default 172.18.0.2"), "network_mode: poplin"},
 		{unrelated, ""},
 	} {
-		d, client := newFake(nil)
+		d, client := newFake(func(string, routing) error { return nil })
 		client.running = []docker.Container{test.container}
 		if got := d.Mistakes(config); (len(got) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(got), test.want) {
 			t.Errorf("problems %v, want %q", got, test.want)
@@ -49,7 +49,7 @@ spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], runtimePods: [do
 }
 
 func TestOneOffContainerIsNotReady(t *testing.T) {
-	d, client := newFake(nil)
+	d, client := newFake(func(string, routing) error { return nil })
 	for oneOff, want := range map[string]bool{"True": false, "False": true} {
 		c := container("shop-db-run-1", "shop", "shop", "poplin 10.244.1.130")
 		c.Health, c.Labels[composeOneOff] = "healthy", oneOff
@@ -65,7 +65,7 @@ func TestKernelContainersWithoutDocker(t *testing.T) {
 	if !hosttest.Fresh(t) {
 		return
 	}
-	d, client := newFake(nil)
+	d, client := newFake(func(string, routing) error { return nil })
 	client.stopped = true
 
 	for _, step := range []struct {

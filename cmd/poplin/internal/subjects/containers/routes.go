@@ -62,8 +62,8 @@ func (r *router) update(all []docker.Container, s DockerSettings) []record.Probl
 	done := map[string]routing{}
 	for _, c := range all {
 		if s.Network == nil || len(c.Addresses) == 0 || len(c.Endpoints) == 1 {
-			if last := r.done[c.ID]; last.egress != "" { // it would have no default route
-				_ = r.apply(c.Netns, routing{endpoints: last.endpoints}) // it may have ended
+			if r.removeRules(c, s.Network) {
+				done[c.ID] = routing{endpoints: c.Endpoints}
 			}
 			continue
 		}
@@ -84,6 +84,24 @@ func (r *router) update(all []docker.Container, s DockerSettings) []record.Probl
 
 	r.done = done
 	return problems
+}
+
+// removeRules removes the rules of a container that needs none, and reports whether they are gone. Those for isolated egress would
+// leave it without a default route. An earlier daemon may have set them, so removeRules also enters containers that it has not seen.
+func (r *router) removeRules(c docker.Container, network *docker.Network) bool {
+	last := r.done[c.ID]
+	if reflect.DeepEqual(last, routing{endpoints: c.Endpoints}) {
+		return true
+	}
+
+	// Until the settings and the client both have the network, a pod looks like any other container. It must stay isolated.
+	isOnNetwork := func(e docker.Endpoint) bool { return e.Network == network.Name }
+	isUndecided := network == nil || len(c.Addresses) == 0 && slices.ContainsFunc(c.Endpoints, isOnNetwork)
+	if isUndecided && last.egress == "" {
+		return false
+	}
+
+	return r.apply(c.Netns, routing{endpoints: slices.Concat(last.endpoints, c.Endpoints)}) == nil // it may have ended
 }
 
 // install sets the routes and rules in the network namespace of the calling thread.
