@@ -32,8 +32,8 @@ its Node with its public key, and a pinned Subnet. Run the command as root,
 before or after the first start of the daemon, and commit its output.
 
 A new Node gets an entry of spec.firewall for each port that the host serves
-already. If the Cluster enforces, a host that routes or runs VRRP or a VPN gets
-the mode audit.
+already. If the Cluster enforces, a host that routes, forwards ports, or runs
+VRRP or a VPN gets the mode audit.
 
 It creates the host's key if there is none. The Subnet is the one that the host
 has claimed, so that its pods keep their addresses, or else a free one.

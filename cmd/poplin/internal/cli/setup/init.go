@@ -57,8 +57,8 @@ this host uses a part of a default range, another range is chosen.
 
 The firewall is enforced on the host on which init runs as root, or on that of
 --host. The ports that it serves already get entries. Other nodes only audit,
-and so does a host that routes or runs VRRP or a VPN. Nodes with public
-addresses get the backend wireguard.
+and so does a host that routes, forwards ports, or runs VRRP or a VPN. Nodes
+with public addresses get the backend wireguard.
 
 With --mesh, hosts behind NAT can join. Run it as root on a host with a public
 address, also with DIR, and name only that node. It gets its key, and becomes
