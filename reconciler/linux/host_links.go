@@ -166,13 +166,18 @@ func (l kernelLink) isContainerVeth() bool {
 	return l.Type() == "veth" && containerVethName.MatchString(l.name)
 }
 
+// IsCardVeth reports whether a veth counts as a network card, and so as an uplink. isPort says that a bridge or a bond has it.
+func IsCardVeth(name string, isPort bool) bool {
+	return cardVethName.MatchString(name) || !isPort && !containerVethName.MatchString(name)
+}
+
 // isBasedOnCard reports whether a link is a network card, or sends its frames through one.
 func (l kernelLink) isBasedOnCard(links []kernelLink) bool {
 	switch l.Type() {
 	case "device", "bond", "team", "vlan", "macvlan", "ipvlan", "ipoib", "dsa":
 		return true
 	case "veth":
-		return !l.isPort || cardVethName.MatchString(l.name)
+		return IsCardVeth(l.name, l.isPort)
 	case "bridge":
 		return slices.ContainsFunc(links, func(port kernelLink) bool { return port.masterIndex == l.index && port.isBasedOnCard(nil) })
 	}

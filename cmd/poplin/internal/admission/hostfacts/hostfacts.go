@@ -20,6 +20,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 	"github.com/poplin-net/poplin/reconciler/discovery/resolved"
+	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
@@ -176,6 +177,8 @@ func isCard(link netlink.Link, all []netlink.Link) bool {
 	switch link.Type() {
 	case "device", "bond", "team", "vlan", "macvlan", "ipvlan":
 		return !leadsNowhere(link)
+	case "veth":
+		return linux.IsCardVeth(link.Attrs().Name, link.Attrs().MasterIndex != 0)
 	case "bridge":
 		return slices.ContainsFunc(all, func(port netlink.Link) bool {
 			return port.Attrs().MasterIndex == link.Attrs().Index && isCard(port, nil)
