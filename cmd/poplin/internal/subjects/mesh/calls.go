@@ -43,6 +43,9 @@ type calls struct {
 	fallback int
 
 	check portCheck
+
+	// lastFreshPort is the port of the latest call from a fresh port, or 0.
+	lastFreshPort uint16
 }
 
 // setEndpoints begins at the first way if that is new, as a round does, or if the one in use is gone.
@@ -59,9 +62,9 @@ func (c *calls) setEndpoints(endpoints []netip.AddrPort, withFreshPorts bool) {
 
 	switch {
 	case len(ways) == 0:
-		*c = calls{}
+		*c = calls{lastFreshPort: c.lastFreshPort}
 	case len(c.ways) == 0 || ways[0] != c.ways[0]:
-		*c = calls{ways: ways, likeliest: ways[0].to, pause: returnAfter}
+		*c = calls{ways: ways, likeliest: ways[0].to, pause: returnAfter, lastFreshPort: c.lastFreshPort}
 	case !slices.Equal(ways, c.ways):
 		c.position = max(0, slices.Index(ways, c.current()))
 		c.ways = ways
@@ -150,9 +153,21 @@ func (c *calls) flow(local uint16) (_ flow, isNeeded bool) {
 	w := c.current()
 	f := flow{local: local, public: local, to: w.to}
 	if w.isFresh {
-		f.public = firstFreshPort + rand.N[uint16](freshPorts)
+		f.public = c.nextFreshPort()
 	}
 	return f, slices.Contains(c.ways, way{to: w.to, isFresh: true})
+}
+
+// nextFreshPort takes the fresh ports in turn, because a router may still remember the flow of a recent call.
+// The first one is random, so that it differs after a restart, and between the nodes behind one router.
+func (c *calls) nextFreshPort() uint16 {
+	offset := rand.N[uint16](freshPorts)
+	if c.lastFreshPort != 0 {
+		offset = (c.lastFreshPort - firstFreshPort + 1) % freshPorts
+	}
+
+	c.lastFreshPort = firstFreshPort + offset
+	return c.lastFreshPort
 }
 
 // endpoints returns all endpoints as text.

@@ -76,3 +76,20 @@ func TestMirroredPortCarriesBothDirections(t *testing.T) {
 		pass(own, peer, "127.0.0.2:61234", "127.0.0.1:61234")
 	}
 }
+
+// A router may still remember the flow of an earlier call as untranslated, so its port would fail again.
+func TestCallsRepeatNoFreshPort(t *testing.T) {
+	var c calls
+	used := map[uint16]bool{}
+
+	for i := range freshPorts {
+		c.setEndpoints([]netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr("203.0.113.1"), uint16(4500+i%2))}, true)
+		c.position = 1
+
+		f, _ := c.flow(ownPort)
+		if f.public < firstFreshPort || used[f.public] {
+			t.Fatalf("call %d leaves from port %d, which is not fresh", i, f.public)
+		}
+		used[f.public] = true
+	}
+}
