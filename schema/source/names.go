@@ -19,10 +19,11 @@ func (s *scan) warn(name string, line int, format string, args ...any) {
 		return
 	}
 
-	s.warnings = append(s.warnings, schema.Diagnostic{
-		Severity: schema.Warning, File: escapeInvalid(name), Line: line, Column: min(line, 1), Width: 1,
-		Message: fmt.Sprintf(format, args...),
-	})
+	s.warnings = append(s.warnings, diagnosticAt(schema.Warning, name, line, fmt.Sprintf(format, args...)))
+}
+
+func diagnosticAt(severity schema.Severity, name string, line int, message string) schema.Diagnostic {
+	return schema.Diagnostic{Severity: severity, File: escapeInvalid(name), Line: line, Column: min(line, 1), Width: 1, Message: message}
 }
 
 // isDocument reports whether files with this name are read.
@@ -32,20 +33,6 @@ func isDocument(name string) bool {
 		return true
 	}
 	return false
-}
-
-// skipFile warns if a file that is not read seems to be a document: web.YAML, or web.yaml.txt from Notepad.
-// It may also be a copy that is not meant to run, so it stays unread.
-func (s *scan) skipFile(name string) {
-	if path.Base(name) == "Kustomization" { // the third name that kustomize accepts
-		s.warn(name, 0, "Poplin does not run kustomize; give it the output of 'kustomize build', "+
-			"rename this file to kustomization.yaml to have it checked, or list it in %s", ignoreFile)
-	}
-
-	if isDocument(strings.TrimSuffix(strings.TrimRight(strings.ToLower(name), " ."), ".txt")) {
-		s.warn(name, 0, "this file is not read, because its name does not end in .yaml, .yml or .json in lower case; "+
-			"rename it, or list it in %s", ignoreFile)
-	}
 }
 
 // escapeInvalid writes the bytes of a name that are not UTF-8 as \xfc. JSON would replace

@@ -38,7 +38,7 @@ func newReader() *reader { return &reader{cache: make(map[string]cached)} }
 func (r *reader) snapshot(root string) (Tree, *scan, error) {
 	before := scanRoot(root)
 	if before.err != nil {
-		return Tree{Warnings: before.warnings}, before, before.err
+		return Tree{Warnings: before.warnings, Unsafe: before.unsafe}, before, before.err
 	}
 	tree, err := r.read(root, before)
 	return tree, before, err
@@ -75,6 +75,7 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 	}
 	tree.Digest = digest.String()
 	tree.Warnings = s.warnings
+	tree.Unsafe = s.unsafe
 	tree.Revision = cmp.Or(s.revision, tree.Digest)
 	if s.revision == s.git.hash {
 		tree.Branch = s.git.branch

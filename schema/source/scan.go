@@ -23,6 +23,7 @@ type scan struct {
 	entries  []entry
 	files    []document
 	warnings schema.Diagnostics
+	unsafe   schema.Diagnostics
 	newest   entry  // the entry with the newest ctime
 	busy     string // the lock of git, or ""
 	git      head
@@ -137,7 +138,8 @@ func (s *scan) add(e entry) error {
 func (s *scan) same(o *scan) bool {
 	return o != nil && s.resolved == o.resolved && s.rootID == o.rootID &&
 		s.revision == o.revision && s.git == o.git &&
-		errorText(s.err) == errorText(o.err) && slices.Equal(s.entries, o.entries) && slices.Equal(s.warnings, o.warnings)
+		errorText(s.err) == errorText(o.err) && slices.Equal(s.entries, o.entries) &&
+		slices.Equal(s.warnings, o.warnings) && slices.Equal(s.unsafe, o.unsafe)
 }
 
 // sameRoot reports whether the path of the root resolves to the same folder.

@@ -58,6 +58,9 @@ type Tree struct {
 	Digest string `json:"digest"`
 	// Warnings are about files that have no effect, or not the one that they seem to have. They are not saved.
 	Warnings schema.Diagnostics `json:"-"`
+	// Unsafe are the errors about restrictions in files that are not read. Like those of schema.Config.Unsafe, they fail
+	// checks and reject no tree. They are not saved.
+	Unsafe schema.Diagnostics `json:"-"`
 }
 
 // Label returns the revision in a short form, with the branch if there is one:
@@ -82,7 +85,7 @@ const readAttempts = 5
 // Read reads the directory once. The tree did not change while it was read, but
 // Read does not wait for a quiet period and ignores locks of other tools. Checks of
 // a private checkout need neither, and a git hook runs while git holds its lock.
-// With an error, the tree has at most Warnings.
+// With an error, the tree has at most Warnings and Unsafe.
 func Read(root string) (Tree, error) {
 	r := newReader()
 	var err error

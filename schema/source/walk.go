@@ -22,6 +22,8 @@ type walker struct {
 	ignored []ignorePattern
 	bytes   int64
 	open    []id // IDs of the folders from the root to the current one
+
+	searched int64 // bytes of misnamed files
 }
 
 // walk records the entries of the resolved root.
@@ -130,7 +132,7 @@ func (w *walker) inode(name, real string, st stamp) error {
 	case !st.isFile():
 		return refuseEntry(name, kindOf(st.mode))
 	case !isDocument(name):
-		w.scan.skipFile(name)
+		w.skipFile(document{path: name, real: real, stamp: st})
 		return nil
 	case st.size > MaxFile:
 		return fmt.Errorf("%w: %s: %d bytes, the limit is %d; to leave the file out, list it in %s", ErrRefused, name, st.size, MaxFile, ignoreFile)
@@ -168,7 +170,7 @@ func (w *walker) link(name, real string) error {
 
 	inside, ok := relativeTo(w.scan.resolved, end)
 	if !ok && !isDocument(name) && !namesFolder(end) {
-		w.scan.skipFile(name)
+		w.skipFile(document{path: name})
 		return nil
 	}
 	if !ok {

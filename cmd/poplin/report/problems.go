@@ -24,7 +24,7 @@ import (
 func collectProblems(docs revision.State, snap rounds.Snapshot, peers []api.Peer) []record.Problem {
 	return slices.Concat(unlistedNode(docs.Current, snap), tooOldPeers(peers), documentProblems(docs), roundProblems(snap.LastRound),
 		snap.Inputs.Members.Problems, snap.Result.Problems,
-		unsafeDocuments(docs.Current), unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
+		unsafeDocuments(docs), unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
 		failedPeers(peers, snap.Inputs.Members, silenceRemediesOf(docs.Current, snap.Inputs.Node)))
 }
 
@@ -92,14 +92,18 @@ func documentProblems(docs revision.State) []record.Problem {
 	return out
 }
 
-// unsafeDocuments reports the errors with which the node runs a revision. r may be nil.
-func unsafeDocuments(r *revision.Revision) []record.Problem {
-	if r == nil || len(r.Config.Unsafe) == 0 {
+// unsafeDocuments reports the errors with which the node runs a revision.
+func unsafeDocuments(docs revision.State) []record.Problem {
+	unsafe := docs.Source.Tree.Unsafe
+	if r := docs.Current; r != nil {
+		unsafe = slices.Concat(r.Config.Unsafe, unsafe)
+	}
+	if len(unsafe) == 0 {
 		return nil
 	}
 
-	what := r.Config.Unsafe[0].WithoutSeverity()
-	if more := r.Config.Unsafe.Errors() - 1; more > 0 {
+	what := unsafe[0].WithoutSeverity()
+	if more := unsafe.Errors() - 1; more > 0 {
 		what += fmt.Sprintf(" (and %s)", schema.Plural(more, "more error"))
 	}
 	return []record.Problem{{

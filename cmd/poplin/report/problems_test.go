@@ -82,6 +82,15 @@ func TestUnappliedDocuments(t *testing.T) {
 	}
 }
 
+func TestRestrictionInMisnamedFileIsCritical(t *testing.T) {
+	docs := revision.State{Current: &revision.Revision{Config: &schema.Config{}}}
+	docs.Source.Tree.Unsafe = schema.Diagnostics{{Severity: schema.Error, File: "np.YAML", Message: "not read"}}
+
+	if got := unsafeDocuments(docs); len(got) != 1 || got[0].What != "np.YAML: not read" || !got[0].WithSeverity().Critical {
+		t.Errorf("problems %v", got)
+	}
+}
+
 func TestRemedyForTheSavedCopy(t *testing.T) {
 	for want, docs := range map[string]revision.State{
 		"free space":      {Problem: "cannot save a copy of the documents", Current: &revision.Revision{}},

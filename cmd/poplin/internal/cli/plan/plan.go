@@ -188,7 +188,9 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	}
 	tree := cmdutil.WithoutWarnings(c, read)
 	if p.upgrade {
-		return review.Upgrade(tree)
+		plan, err = review.Upgrade(tree)
+		plan.Errors = slices.Concat(plan.Errors, read.Unsafe)
+		return plan, err
 	}
 
 	var change *review.Change
@@ -211,6 +213,7 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 		return plan, err
 	}
 
+	plan.Errors = slices.Concat(plan.Errors, read.Unsafe)
 	review.AddProjectFiles(c.Context(), &plan, read, former)
 	if change != nil {
 		change.AddClosedPorts(c.Context(), &plan, read)

@@ -76,7 +76,7 @@ func NewCommand() *cobra.Command {
 func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, output string, strict bool) error {
 	parser := parser.New()
 	config, diagnostics := parser.Parse(tree.Files)
-	diagnostics = append(diagnostics, tree.Warnings...)
+	diagnostics = slices.Concat(diagnostics, tree.Unsafe, tree.Warnings)
 	if tree.Resolved != "" {
 		diagnostics = append(diagnostics, checkComposeFiles(ctx, tree, config)...)
 	}
