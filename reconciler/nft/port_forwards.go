@@ -131,7 +131,7 @@ func (f *Filters) jumpsOfMap(table *nftables.Table, name string) (chains []strin
 // legacyJump matches a rule in the output of iptables-save, with its chain and its target.
 var legacyJump = regexp.MustCompile(`(?m)^-A (\S+) (?:.* )?-[jg] (\S+)`)
 
-// legacyPortForwards searches the rules of iptables-legacy for the family ip or ip6. It finds none if that program is not installed.
+// legacyPortForwards searches the rules of iptables-legacy for the family ip or ip6.
 func legacyPortForwards(ctx context.Context, family string) ([]string, error) {
 	// Listing a table that does not exist would create it.
 	tables, _ := os.ReadFile("/proc/net/" + family + "_tables_names")
@@ -141,9 +141,6 @@ func legacyPortForwards(ctx context.Context, family string) ([]string, error) {
 
 	program := family + "tables-legacy-save"
 	out, err := exec.CommandContext(ctx, program, "-t", "nat").Output()
-	if errors.Is(err, exec.ErrNotFound) {
-		return nil, nil
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", program, err)
 	}

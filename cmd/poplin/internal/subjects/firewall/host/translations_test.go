@@ -62,6 +62,23 @@ func TestTranslationsOfNFT(t *testing.T) {
 	}
 }
 
+func TestLegacyRulesThatCannotBeListedAreADoubt(t *testing.T) {
+	hosttest.Need(t, "iptables-legacy")
+	if !hosttest.FreshNetwork(t) {
+		return
+	}
+
+	t.Setenv("XTABLES_LOCKFILE", t.TempDir()+"/lock")
+	if out, err := exec.Command("iptables-legacy", "-t", "nat", "-S").CombinedOutput(); err != nil {
+		hosttest.Skip(t, fmt.Errorf("the kernel lacks this backend: %s", out))
+	}
+
+	t.Setenv("PATH", t.TempDir())
+	if got := doubtsOfTranslations(t.Context()); len(got) != 1 || !strings.Contains(got[0], "iptables-legacy-save") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestTranslationsOfIptables(t *testing.T) {
 	for _, backend := range []string{"nft", "legacy"} {
 		t.Run(backend, func(t *testing.T) {
