@@ -6,6 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // firewallEffectRules finds the parts of spec.firewall that cannot close what they name.
@@ -36,7 +37,7 @@ func (c *checker) firewallEffectRules() {
 			c.flagUnsafe(doc, "/spec/firewall", "the firewall is off, because it has no mode; "+setMode)
 		}
 		if mode == schema.FirewallAudit || mode == schema.FirewallEnforce {
-			c.ownPortsRule(doc, own.Restrict)
+			c.restrictRules(doc, own.Restrict)
 		}
 	}
 
@@ -45,8 +46,34 @@ func (c *checker) firewallEffectRules() {
 			"the firewall is off on hosts whose Node has no mode, because the Cluster has none; "+setMode)
 	}
 	if modes[schema.FirewallAudit] || modes[schema.FirewallEnforce] {
-		c.ownPortsRule(c.cluster, common.Restrict)
+		c.restrictRules(c.cluster, common.Restrict)
 	}
+}
+
+// restrictRules finds the entries of restrict that leave their port open.
+func (c *checker) restrictRules(doc *document, restrict []schema.Ports) {
+	c.ownPortsRule(doc, restrict)
+
+	for i, p := range restrict {
+		if s := c.openLoadBalancer(p); s != nil {
+			c.flagUnsafe(doc, syntax.Pointer("/spec/firewall/restrict").Item(i),
+				"restrict does not close port %s on the load balancer of Service %s; "+
+					`list its clients in loadBalancerSourceRanges, or write [0.0.0.0/0, "::/0"] there to admit all`, p, s.Meta.Name)
+		}
+	}
+}
+
+// openLoadBalancer returns a Service that admits everybody to a port of its load balancer, or nil. It ignores ranges of
+// ports, which may include that port by the way, and port 22, which means the host's SSH.
+func (c *checker) openLoadBalancer(p schema.Ports) *schema.Service {
+	if p.First != p.Last || p.Protocol == schema.TCP && p.First == 22 {
+		return nil
+	}
+
+	isRestricted := func(port schema.ServicePort) bool { return port.Protocol == p.Protocol && port.Port == p.First }
+	return lists.First(c.config.Services, func(s *schema.Service) bool {
+		return s.Type == schema.LoadBalancer && len(s.SourceRanges) == 0 && slices.ContainsFunc(s.Ports, isRestricted)
+	})
 }
 
 // ownPortsRule finds entries in restrict that name a port of the nodes themselves. A range may include one by the way.

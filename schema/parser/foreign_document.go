@@ -2,20 +2,21 @@ package parser
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v4"
+
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // addForeign records a document that cutForeign has found, or a whole file of foreignFiles.
 func (f *fileParser) addForeign(d foreignDocument) {
-	f.ignoreKind(d.kind, d.Position, func() schema.Name {
-		metadata := valueOf(looseYAML(d.text), "metadata")
-		return schema.Name{Namespace: valueOf(metadata, "namespace").Value, Name: valueOf(metadata, "name").Value}
-	})
+	f.ignoreKind(d.kind, d.Position, func() *yaml.Node { return looseYAML(d.text) })
 
 	switch d.kind {
 	case kustomization, fluxKustomization:
@@ -27,10 +28,7 @@ func (f *fileParser) addForeign(d foreignDocument) {
 
 // addParsedForeign records a foreign document that cutForeign does not find, such as an item of a List.
 func (f *fileParser) addParsedForeign(kind string, n *syntax.Node, at syntax.Position) {
-	f.ignoreKind(kind, at, func() schema.Name {
-		metadata := n.Get("metadata")
-		return schema.Name{Namespace: metadata.String("namespace"), Name: metadata.String("name")}
-	})
+	f.ignoreKind(kind, at, func() *yaml.Node { return looseYAML(jsonOf(n)) })
 
 	switch kind {
 	case kustomization, fluxKustomization:
@@ -49,8 +47,8 @@ func (f *fileParser) flagAppendedText(d foreignDocument) {
 	}
 }
 
-// ignoreKind records a document of a foreign kind. Few kinds need the name of the document, which is costly to read.
-func (f *fileParser) ignoreKind(kind string, at syntax.Position, name func() schema.Name) {
+// ignoreKind records a document of a foreign kind. Few kinds need its content, which is costly to read.
+func (f *fileParser) ignoreKind(kind string, at syntax.Position, content func() *yaml.Node) {
 	reason := foreignReasons[kind]
 	if _, group, _ := strings.Cut(kind, "."); group == ownGroup {
 		reason = newerKind
@@ -64,17 +62,39 @@ func (f *fileParser) ignoreKind(kind string, at syntax.Position, name func() sch
 	f.file.hasPolicy = f.file.hasPolicy || mayBePolicy(key.name)
 	f.ignore(key, func() located { return located{Position: at} })
 
-	object := func() string {
-		return abbreviate(strings.TrimSpace(kind + " " + strings.TrimPrefix(name().String(), "/")))
-	}
-	if reason == policiesAreOff && f.file.reads.barred.has(policyFeature) {
-		f.file.barredPolicies = append(f.file.barredPolicies, object())
+	isForPolicies := reason == policiesAreOff || kind == "Namespace" || kind == "NamespaceList"
+	if isForPolicies && f.file.reads.barred.has(policyFeature) {
+		f.file.barredPolicies = append(f.file.barredPolicies, foreignObjects(kind, content())...)
 	}
 
 	if reason == otherPolicy {
 		message := fmt.Sprintf("this document restricts nothing: %s; write one, or add %s to spec.ignoreKinds of the Cluster", reason, kind)
+		place := located{Position: at, object: foreignObject(kind, content())}
 
 		found := f.file.ignored[key]
-		found.each = append(found.each, f.file.diagnostic(unsafeSeverity, located{Position: at, object: object()}, message))
+		found.each = append(found.each, f.file.diagnostic(unsafeSeverity, place, message))
 	}
+}
+
+// foreignObject returns the kind and the name of a foreign document, for messages.
+func foreignObject(kind string, document *yaml.Node) string {
+	metadata := valueOf(document, "metadata")
+	name := schema.Name{Namespace: valueOf(metadata, "namespace").Value, Name: valueOf(metadata, "name").Value}
+
+	return abbreviate(strings.TrimSpace(kind + " " + strings.TrimPrefix(name.String(), "/")))
+}
+
+// foreignObjects is foreignObject for a document, or for each item of a list such as NetworkPolicyList.
+func foreignObjects(kind string, document *yaml.Node) []string {
+	itemKind := strings.Replace(kind, "List", "", 1)
+	if itemKind == kind {
+		return []string{foreignObject(kind, document)}
+	}
+
+	return lists.Map(valueOf(document, "items").Content, func(item *yaml.Node) string { return foreignObject(itemKind, item) })
+}
+
+func jsonOf(n *syntax.Node) []byte {
+	content, _ := json.Marshal(n.JSON()) // the readers refuse what JSON cannot express
+	return content
 }

@@ -3,7 +3,6 @@ package parser
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"path"
 	"regexp"
 	"slices"
@@ -55,8 +54,8 @@ func (f *fileParser) addKustomization(kind string, content []byte, firstLine int
 
 // addParsedKustomization reads a kustomization that cutForeign does not find, such as an item of a List.
 func (f *fileParser) addParsedKustomization(kind string, n *syntax.Node) {
-	content, _ := json.Marshal(n.JSON()) // the readers refuse what JSON cannot express
-	f.addKustomizationAt(kind, content, n.Position(), func(key *yaml.Node) syntax.Position { return cmp.Or(n.Key(key.Value), n).Position() })
+	place := func(key *yaml.Node) syntax.Position { return cmp.Or(n.Key(key.Value), n).Position() }
+	f.addKustomizationAt(kind, jsonOf(n), n.Position(), place)
 }
 
 func (f *fileParser) addKustomizationAt(kind string, content []byte, start syntax.Position, place func(key *yaml.Node) syntax.Position) {

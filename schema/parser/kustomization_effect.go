@@ -100,6 +100,9 @@ func (c *checker) buildOf(k *kustomizationDocument) *build {
 
 		for _, f := range c.filesBelow(dir) {
 			b.documents = append(b.documents, f.documents...)
+			for _, inner := range f.kustomizations { // an overlay has its base in another directory
+				c.addResources(b, inner, false)
+			}
 		}
 	}
 	return b

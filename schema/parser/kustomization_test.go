@@ -70,6 +70,7 @@ func TestKustomizationsThatChangeDocuments(t *testing.T) {
 		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./apps, patches: [{target: {kind: Deployment}}]}}", ""},
 		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./network/base, targetNamespace: shop}}", changed},
 		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./base, commonMetadata: {annotations: {a: b}}}}", changed},
+		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./overlay, patches: [{target: {kind: Service}}]}}", changed},
 		{"flux/apps.yaml", "{" + flux + ", spec: {path: ./component, targetNamespace: shop, interval: 1m}}", ""},
 	} {
 		t.Run(test.content, func(t *testing.T) {
@@ -79,6 +80,7 @@ func TestKustomizationsThatChangeDocuments(t *testing.T) {
 				"base/kustomization.yaml":      "resources: [web.yaml]",
 				"base/web.yaml":                serviceWith("", "ports: [{port: 80}]"),
 				"component/kustomization.yaml": "{kind: Component, patches: [{target: {kind: Service}}]}",
+				"overlay/kustomization.yaml":   "resources: [../base]",
 				test.path:                      test.content,
 			}, test.want)
 		})

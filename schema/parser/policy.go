@@ -161,8 +161,7 @@ func (c *checker) serviceBlockRule() {
 	cluster := c.config.Cluster
 	hasClusterIPs := func(p netip.Prefix) bool {
 		isDNS := p.IsSingleIP() && slices.Contains(cluster.DNS.Addresses, p.Addr())
-		contains := func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) }
-		return !isDNS && slices.ContainsFunc(cluster.ServiceCIDRs, contains)
+		return !isDNS && isWithin(cluster.ServiceCIDRs, p)
 	}
 
 	for _, doc := range c.policies {

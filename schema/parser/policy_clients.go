@@ -6,11 +6,12 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// hiddenExceptionRule finds ingress rules that except hosts with a route to the pods, and admit the pod ranges.
+// hiddenClientRule finds ingress rules that admit the pod ranges, but not all hosts with a route to the pods.
 // A node gives such a host its own address in these ranges before the tunnel, so the rule admits the host after all.
-func (c *checker) hiddenExceptionRule() {
+func (c *checker) hiddenClientRule() {
 	cluster := c.config.Cluster
 	clients := slices.Concat(cluster.ClientCIDRs, cluster.Masquerade.Exclude)
 	if len(clients) == 0 || cluster.Overlay.Port == 0 || len(c.nodes) == 1 {
@@ -20,26 +21,40 @@ func (c *checker) hiddenExceptionRule() {
 	for _, doc := range c.policies {
 		for i, rule := range doc.policy.Ingress.Rules {
 			for j, peer := range rule.Peers {
-				if peer.Block == nil || !overlapsAny(peer.Block.Except, clients) || !admitsPods(peer.Block, cluster) {
+				if peer.Block == nil || !admitsSubnets(peer.Block, cluster) {
 					continue
 				}
 
-				c.flagUnsafe(doc, syntax.Pointer("/spec/ingress").Item(i).Field("from").Item(j).Field("ipBlock", "except"),
-					"an excepted host of clientCIDRs or masquerade.exclude gets in through another node, whose address in podCIDRs "+
-						"it has then; also except podCIDRs, and admit pods with a selector")
+				isHidden := func(client netip.Prefix) bool {
+					return client.Addr().Is4() == peer.Block.CIDR.Addr().Is4() && !admitsRange(rule.Peers, client)
+				}
+				if client := lists.First(clients, isHidden); client.IsValid() {
+					c.flagUnsafe(doc, syntax.Pointer("/spec/ingress").Item(i).Field("from").Item(j).Field("ipBlock"),
+						"this block admits all of %s (clientCIDRs or masquerade.exclude), because such a host "+
+							"has an address in podCIDRs when it comes through another node; "+
+							"also except podCIDRs and admit pods with a selector, or add the ipBlock %[1]s", client)
+				}
 			}
 		}
 	}
 }
 
-func overlapsAny(a, b []netip.Prefix) bool {
-	return slices.ContainsFunc(a, func(p netip.Prefix) bool { return slices.ContainsFunc(b, p.Overlaps) })
+// admitsRange reports whether one block among the peers has all addresses of a range.
+func admitsRange(peers []schema.PolicyPeer, p netip.Prefix) bool {
+	return slices.ContainsFunc(peers, func(peer schema.PolicyPeer) bool {
+		return peer.Block != nil && isWithin([]netip.Prefix{peer.Block.CIDR}, p) && !slices.ContainsFunc(peer.Block.Except, p.Overlaps)
+	})
 }
 
-// admitsPods reports whether a block has a part of the pod ranges that no exception covers.
-func admitsPods(b *schema.IPBlock, cluster *schema.Cluster) bool {
-	return slices.ContainsFunc(cluster.PodCIDRs, func(pods netip.Prefix) bool {
-		covers := func(p netip.Prefix) bool { return p.Bits() <= pods.Bits() && p.Contains(pods.Addr()) }
-		return b.CIDR.Overlaps(pods) && !slices.ContainsFunc(b.Except, covers)
+// admitsSubnets reports whether a block has a part of the pod ranges that no exception covers. A block that is smaller than
+// the subnet of a node is taken to mean single pods.
+func admitsSubnets(b *schema.IPBlock, cluster *schema.Cluster) bool {
+	length := cluster.SubnetLength.IPv6
+	if b.CIDR.Addr().Is4() {
+		length = cluster.SubnetLength.IPv4
+	}
+
+	return b.CIDR.Bits() <= length && slices.ContainsFunc(cluster.PodCIDRs, func(pods netip.Prefix) bool {
+		return b.CIDR.Overlaps(pods) && !isWithin(b.Except, pods)
 	})
 }

@@ -45,6 +45,7 @@ func (p *Parser) reconsiderPolicies(c *checker) *checker {
 		effect = "the policies and Namespaces of this file are not read"
 	}
 
+	without.config.HasInvalidPolicies = true
 	for _, f := range without.files {
 		without.config.BarredPolicies = append(without.config.BarredPolicies, f.barredPolicies...)
 	}

@@ -49,7 +49,7 @@ func (d *serviceDraft) isExposed() bool {
 }
 
 // denyingWords are in the names of the annotations that deny some clients. Source ranges cannot stand for these.
-var denyingWords = []string{"deny-rules", "denylist", "blacklist", "src-ranges-policy"}
+var denyingWords = []string{"deny-rules", "deny-list", "denylist", "blacklist", "src-ranges-policy"}
 
 // foreignRestriction closes a service to the outside if it asks for a restriction that Poplin lacks, and has no source ranges
 // in its place. Templates sometimes put the annotations of clouds among the labels.
@@ -151,7 +151,8 @@ func restrictsAccess(key, value string) bool {
 	prefix, _, _ := strings.Cut(key, "/")
 
 	isOff := slices.Contains([]string{"", "false", "off", "no", "0", "none", "disabled", "allow", "all-unauthenticated"}, value)
-	allowsAll := value == "0.0.0.0/0" && containsAny(key, []string{"allow", "whitelist"})
+	isEverybody := slices.Contains([]string{"0.0.0.0/0", "0.0.0.0/0,::/0", "::/0,0.0.0.0/0"}, strings.ReplaceAll(value, " ", ""))
+	allowsAll := isEverybody && containsAny(key, []string{"allow", "whitelist"})
 	if isOff || allowsAll || toolPrefix().MatchString(prefix) || containsAny(key, harmlessWords) {
 		return false
 	}

@@ -125,7 +125,7 @@ func (c *checker) subnetRules() {
 		for i, p := range doc.subnet.CIDRs {
 			at := syntax.Pointer("/spec/cidrs").Item(i)
 			subnets = append(subnets, subnet{p, doc, at})
-			if !slices.ContainsFunc(podCIDRs, func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) }) {
+			if !isWithin(podCIDRs, p) {
 				c.refuse(doc, at, "subnet %s is not inside a pod range (%s)", p, joinPrefixes(podCIDRs))
 			}
 		}
@@ -239,4 +239,9 @@ func reservedIn(s *schema.Subnet, p netip.Prefix, gateway netip.Addr) uint64 {
 		counted = r.Last
 	}
 	return count
+}
+
+// isWithin reports whether one of the ranges contains the whole prefix.
+func isWithin(ranges []netip.Prefix, p netip.Prefix) bool {
+	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) })
 }

@@ -28,7 +28,7 @@ func (c *checker) unsafeRules() {
 	c.clearTextRule()
 	c.firewallEffectRules()
 	c.hostNetworkPolicyRule()
-	c.hiddenExceptionRule()
+	c.hiddenClientRule()
 	c.kustomizationRule()
 	c.sourceRangesRule()
 }

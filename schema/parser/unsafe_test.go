@@ -55,41 +55,60 @@ func TestUnsafeDocuments(t *testing.T) {
 	allBut := func(ranges string) string {
 		return policyText("p", "ingress: [{from: [{ipBlock: {cidr: 0.0.0.0/0, except: ["+ranges+"]}}]}]")
 	}
+	from := func(blocks ...string) string {
+		return policyText("p", "ingress: [{from: [{ipBlock: {"+strings.Join(blocks, "}}, {ipBlock: {")+"}}]}]")
+	}
 	onHost := databaseText("db", "hostNetwork: true")
+	restricting := func(ports string) string {
+		return "loadBalancerCIDRs: [192.0.2.64/28], firewall: {mode: enforce, restrict: [" + ports + "]}"
+	}
+	balancer := func(ranges string) string {
+		return "{apiVersion: v1, kind: Service, metadata: {name: git}, spec: {type: LoadBalancer, selector: {app: git}, " +
+			"ports: [{name: ssh, port: 22}, {name: web, port: 443}], loadBalancerSourceRanges: [" + ranges + "]}}"
+	}
 
 	for name, test := range map[string]struct{ cluster, documents, want string }{
-		"public addresses":       {"", public, "the nodes a, b reach each other by public addresses"},
-		"public, with vxlan":     {"overlay: {backend: vxlan}", public, ""},
-		"public, with a port":    {"overlay: {port: 4789}", public, "set spec.overlay.backend to wireguard, or to vxlan"},
-		"public behind NAT":      {"", pair("addresses: [10.0.0.1], advertise: 203.0.113.1", "addresses: [203.0.113.2]"), "public"},
-		"public second family":   {"", dual, ""},
-		"public tunnel family":   {"overlay: {underlayFamily: ipv6}", dual, "public"},
-		"one public node":        {"", nodeText("a", "addresses: [203.0.113.1]"), ""},
-		"addresses of a VPN":     {"", pair("addresses: [100.64.0.1]", "addresses: [100.64.0.2]"), ""},
-		"addresses of examples":  {"", pair(`addresses: ["2001:db8::1"]`, `addresses: ["2001:db8::2"]`), ""},
-		"foreign policy":         {"", ciliumPolicy, "add CiliumNetworkPolicy.cilium.io to spec.ignoreKinds"},
-		"foreign, by wildcard":   {`ignoreKinds: ["*"]`, ciliumPolicy, "restricts nothing"},
-		"foreign, by name":       {"ignoreKinds: [CiliumNetworkPolicy]", ciliumPolicy, ""},
-		"rule of a mesh":         {"", "{apiVersion: security.istio.io/v1, kind: PeerAuthentication}", "restricts nothing"},
-		"firewall without mode":  {"firewall: {" + entry + "}", "", `or to "off"`},
-		"firewall that is off":   {`firewall: {mode: "off", ` + entry + "}", "", ""},
-		"mode on one host":       {"firewall: {" + entry + "}", enforcing + nodeText("b", "addresses: [10.0.0.2]"), "off"},
-		"mode on each host":      {"firewall: {" + entry + "}", enforcing, ""},
-		"lists of a Node":        {"", onLAN("a", "firewall: {restrict: [22]}"), "has no mode"},
-		"lists of external Node": {"overlay: {backend: udp}", onLAN("a", "external: true, firewall: {mode: enforce}"), "external"},
-		"restricted own port":    {"firewall: {mode: enforce, restrict: [8286]}", "", "own use of port 8286/tcp"},
-		"range with an own port": {"firewall: {mode: enforce, restrict: [8000-9000]}", "", ""},
-		"only hostNetwork":       {"", onHost + policyText("p", closedDatabase), "all Pods that it selects have hostNetwork (db)"},
-		"also other pods":        {"", onHost + databaseText("other", "") + policyText("p", closedDatabase), ""},
-		"also containers":        {"runtimePods: [docker]", onHost + policyText("p", ""), ""},
-		"policy that allows all": {"", onHost + policyText("p", closedDatabase+", ingress: [{}]"), ""},
-		"unlisted direction":     {"", policyText("p", "policyTypes: [Ingress], egress: [{ports: [{port: 53}]}]"), "does not have Egress"},
-		"unlisted, allows all":   {"", policyText("p", "policyTypes: [Ingress], egress: [{}]"), ""},
-		"excepted client":        {"clientCIDRs: [192.0.2.0/24]", allBut("192.0.2.7/32"), "also except podCIDRs"},
-		"excepted, with pods":    {"clientCIDRs: [192.0.2.0/24]", allBut("192.0.2.7/32, 10.0.0.0/8"), ""},
-		"excepted stranger":      {"clientCIDRs: [192.0.2.0/24]", allBut("198.51.100.7/32"), ""},
-		"excepted, no tunnel":    {"clientCIDRs: [192.0.2.0/24], overlay: {backend: host-gw}", allBut("192.0.2.7/32"), ""},
-		"empty egress":           {"", policyText("p", "egress: []"), "does not restrict egress"},
+		"public addresses":        {"", public, "the nodes a, b reach each other by public addresses"},
+		"public, with vxlan":      {"overlay: {backend: vxlan}", public, ""},
+		"public, with a port":     {"overlay: {port: 4789}", public, "set spec.overlay.backend to wireguard, or to vxlan"},
+		"public behind NAT":       {"", pair("addresses: [10.0.0.1], advertise: 203.0.113.1", "addresses: [203.0.113.2]"), "public"},
+		"public second family":    {"", dual, ""},
+		"public tunnel family":    {"overlay: {underlayFamily: ipv6}", dual, "public"},
+		"one public node":         {"", nodeText("a", "addresses: [203.0.113.1]"), ""},
+		"addresses of a VPN":      {"", pair("addresses: [100.64.0.1]", "addresses: [100.64.0.2]"), ""},
+		"addresses of examples":   {"", pair(`addresses: ["2001:db8::1"]`, `addresses: ["2001:db8::2"]`), ""},
+		"foreign policy":          {"", ciliumPolicy, "add CiliumNetworkPolicy.cilium.io to spec.ignoreKinds"},
+		"foreign, by wildcard":    {`ignoreKinds: ["*"]`, ciliumPolicy, "restricts nothing"},
+		"foreign, by name":        {"ignoreKinds: [CiliumNetworkPolicy]", ciliumPolicy, ""},
+		"rule of a mesh":          {"", "{apiVersion: security.istio.io/v1, kind: PeerAuthentication}", "restricts nothing"},
+		"firewall without mode":   {"firewall: {" + entry + "}", "", `or to "off"`},
+		"firewall that is off":    {`firewall: {mode: "off", ` + entry + "}", "", ""},
+		"mode on one host":        {"firewall: {" + entry + "}", enforcing + nodeText("b", "addresses: [10.0.0.2]"), "off"},
+		"mode on each host":       {"firewall: {" + entry + "}", enforcing, ""},
+		"lists of a Node":         {"", onLAN("a", "firewall: {restrict: [22]}"), "has no mode"},
+		"lists of external Node":  {"overlay: {backend: udp}", onLAN("a", "external: true, firewall: {mode: enforce}"), "external"},
+		"restricted own port":     {"firewall: {mode: enforce, restrict: [8286]}", "", "own use of port 8286/tcp"},
+		"range with an own port":  {"firewall: {mode: enforce, restrict: [8000-9000]}", "", ""},
+		"restricted balancer":     {restricting("443"), balancer(""), "port 443/tcp on the load balancer of Service default/git"},
+		"balancer with ranges":    {restricting("443"), balancer("198.51.100.0/24"), ""},
+		"balancer for all":        {restricting("443"), balancer(`0.0.0.0/0, "::/0"`), ""},
+		"other restricted ports":  {restricting("22, 443/udp, 400-500"), balancer(""), ""},
+		"only hostNetwork":        {"", onHost + policyText("p", closedDatabase), "all Pods that it selects have hostNetwork (db)"},
+		"also other pods":         {"", onHost + databaseText("other", "") + policyText("p", closedDatabase), ""},
+		"also containers":         {"runtimePods: [docker]", onHost + policyText("p", ""), ""},
+		"policy that allows all":  {"", onHost + policyText("p", closedDatabase+", ingress: [{}]"), ""},
+		"unlisted direction":      {"", policyText("p", "policyTypes: [Ingress], egress: [{ports: [{port: 53}]}]"), "does not have Egress"},
+		"unlisted, allows all":    {"", policyText("p", "policyTypes: [Ingress], egress: [{}]"), ""},
+		"excepted client":         {"clientCIDRs: [192.0.2.0/24]", allBut("192.0.2.7/32"), "also except podCIDRs"},
+		"excepted, with pods":     {"clientCIDRs: [192.0.2.0/24]", allBut("192.0.2.7/32, 10.0.0.0/8"), ""},
+		"excepted stranger":       {"clientCIDRs: [192.0.2.0/24]", allBut("198.51.100.7/32"), ""},
+		"excepted, no tunnel":     {"clientCIDRs: [192.0.2.0/24], overlay: {backend: host-gw}", allBut("192.0.2.7/32"), ""},
+		"client outside of block": {"clientCIDRs: [192.0.2.0/24]", from("cidr: 10.0.0.0/8"), "or add the ipBlock 192.0.2.0/24"},
+		"client in second block":  {"clientCIDRs: [192.0.2.0/24]", from("cidr: 10.0.0.0/8", "cidr: 192.0.0.0/8"), ""},
+		"excepted, but admitted":  {"clientCIDRs: [192.0.2.0/24]", from("cidr: 0.0.0.0/0, except: [192.0.0.0/8]", "cidr: 192.0.2.0/24"), ""},
+		"block of one pod":        {"clientCIDRs: [192.0.2.0/24]", from("cidr: 10.244.1.7/32"), ""},
+		"client of other family":  {`clientCIDRs: ["2001:db8::/64"]`, from("cidr: 10.0.0.0/8"), ""},
+		"empty egress":            {"", policyText("p", "egress: []"), "does not restrict egress"},
 		"policy of an annotation": {"", "{apiVersion: v1, kind: Pod, spec: {nodeName: a}, " +
 			"metadata: {name: a, annotations: {config.linkerd.io/default-inbound-policy: deny}}}", "write a NetworkPolicy"},
 		"appended UTF-16": {"", "apiVersion: v1\nkind: ConfigMap\n-\x00-\x00-\x00", "null bytes"},

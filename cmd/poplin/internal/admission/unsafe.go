@@ -36,13 +36,13 @@ func checkUnsafe(before, after *schema.Config) string {
 	return cmp.Or(reason, checkBarredPolicies(before, after))
 }
 
-// checkBarredPolicies returns a reason if an error that the node runs with would keep another policy from being read.
+// checkBarredPolicies returns a reason if an error that the node runs with would keep another policy or Namespace from being read.
 func checkBarredPolicies(before, after *schema.Config) string {
 	added := lists.Without(after.BarredPolicies, before.BarredPolicies)
 	if len(added) == 0 {
 		return ""
 	}
-	return added[0] + " would not be enforced, because its file has an error"
+	return added[0] + " would not be read, because its file has an error"
 }
 
 // subjectOf returns the field of a document that an error is about. An error in the syntax has only its file.

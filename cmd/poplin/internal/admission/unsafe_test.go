@@ -12,7 +12,11 @@ func TestOnlyANewUnsafeDocumentIsHeldBack(t *testing.T) {
 		"spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], removalLimit: 9}}\n"
 	const policy = "--- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p}, "
 	valid := strings.Replace(policy, "name: p", "name: valid", 1) + "spec: {}}\n"
+	const namespace = "--- {apiVersion: v1, kind: Namespace, metadata: {name: guests}}\n"
 
+	list := func(item string) string {
+		return "--- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicyList, items: [{metadata: {name: p}, spce: {}}, " + item + "]}\n"
+	}
 	node := func(n string) string {
 		return "--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: n" + n + "}, spec: {addresses: [203.0.113." + n + "]}}\n"
 	}
@@ -24,19 +28,22 @@ func TestOnlyANewUnsafeDocumentIsHeldBack(t *testing.T) {
 	}
 
 	for name, test := range map[string]struct{ before, after, reason string }{
-		"the first error":            {"", foreign("a"), "it adds an error: all.yaml:2: this document restricts nothing"},
-		"a second one":               {foreign("a"), foreign("a") + foreign("b"), "all.yaml:3"},
-		"another in its place":       {foreign("a"), foreign("b"), "restricts nothing"},
-		"the error moves":            {foreign("a"), node("1") + foreign("a"), ""},
-		"one of two goes":            {foreign("a") + foreign("b"), foreign("b"), ""},
-		"a second public node":       {node("1"), node("1") + node("2"), "public addresses"},
-		"a third public node":        {node("1") + node("2"), node("1") + node("2") + node("3"), ""},
-		"a public node is revoked":   {node("1") + node("2") + node("3"), node("2") + node("3"), ""},
-		"a second patch":             {patches("{path: a}"), patches("{path: a}, {path: b}"), "patches[1]"},
-		"the first of two is gone":   {patches("{path: a}, {path: b}"), patches("{path: b}"), ""},
-		"a policy joins a wrong one": {policy + "spce: {}}\n", policy + "spce: {}}\n" + valid, "valid would not be enforced"},
-		"it leaves that file":        {policy + "spce: {}}\n" + valid, policy + "spce: {}}\n", ""},
-		"a mistake in a new policy":  {"", policy + "spce: {}}", "spce"},
+		"the first error":             {"", foreign("a"), "it adds an error: all.yaml:2: this document restricts nothing"},
+		"a second one":                {foreign("a"), foreign("a") + foreign("b"), "all.yaml:3"},
+		"another in its place":        {foreign("a"), foreign("b"), "restricts nothing"},
+		"the error moves":             {foreign("a"), node("1") + foreign("a"), ""},
+		"one of two goes":             {foreign("a") + foreign("b"), foreign("b"), ""},
+		"a second public node":        {node("1"), node("1") + node("2"), "public addresses"},
+		"a third public node":         {node("1") + node("2"), node("1") + node("2") + node("3"), ""},
+		"a public node is revoked":    {node("1") + node("2") + node("3"), node("2") + node("3"), ""},
+		"a second patch":              {patches("{path: a}"), patches("{path: a}, {path: b}"), "patches[1]"},
+		"the first of two is gone":    {patches("{path: a}, {path: b}"), patches("{path: b}"), ""},
+		"a policy joins a wrong one":  {policy + "spce: {}}\n", policy + "spce: {}}\n" + valid, "valid would not be read"},
+		"a Namespace joins it":        {policy + "spce: {}}\n", policy + "spce: {}}\n" + namespace, "Namespace guests would not be read"},
+		"a policy joins a wrong list": {list(""), list("{metadata: {name: valid}, spec: {}}"), "valid would not be read"},
+		"it leaves that list":         {list("{metadata: {name: valid}, spec: {}}"), list(""), ""},
+		"it leaves that file":         {policy + "spce: {}}\n" + valid, policy + "spce: {}}\n", ""},
+		"a mistake in a new policy":   {"", policy + "spce: {}}", "spce"},
 	} {
 		got := Check(goldentest.Config(t, cluster+test.before), goldentest.Config(t, cluster+test.after))
 		if (got == "") != (test.reason == "") || !strings.Contains(got, test.reason) {

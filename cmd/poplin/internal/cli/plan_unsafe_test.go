@@ -24,6 +24,17 @@ func TestUnsafeDocumentsFailValidateAndPlan(t *testing.T) {
 	expect(t, "plan --base HEAD --fail-on harmful network", 0)
 }
 
+func TestRestrictionInMisnamedFileFailsValidateAndPlan(t *testing.T) {
+	inClone(t)
+	sh(t, "echo '{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: db}, spec: {podSelector: {}}}' >network/np.YAML")
+	for _, command := range []string{"validate", "plan --base HEAD --exit-code=false", "plan --upgrade"} {
+		expect(t, command+" network", 3, "^error: a restriction has no effect: this file is not read", "np.YAML")
+	}
+
+	sh(t, "echo np.YAML >>network/.poplinignore")
+	expect(t, "validate network", 0)
+}
+
 const documentsOf050 = `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {
   podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}
 --- {apiVersion: v1, kind: Pod, metadata: {name: db, labels: {app: db}}, spec: {nodeName: a}}
@@ -45,8 +56,10 @@ func TestPlanOfUpgrade(t *testing.T) {
 		"only pods and nodes reach the Service default/internal.*aws-load-balancer-internal",
 		"default/ranged .* admits only its source ranges")
 
-	sh(t, "echo '{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy}' >wrong.yaml")
-	expect(t, "plan --upgrade .", 3, "begin to enforce 1 NetworkPolicy document; `networkPolicy: \"off\"`")
+	for _, kind := range []string{"NetworkPolicy", "NetworkPolcy"} {
+		sh(t, "echo '{apiVersion: networking.k8s.io/v1, kind: "+kind+"}' >wrong.yaml")
+		expect(t, "plan --upgrade .", 3, "begin to enforce 1 NetworkPolicy document; `networkPolicy: \"off\"`")
+	}
 	sh(t, "rm wrong.yaml")
 
 	// These are the lines that the plan has named.

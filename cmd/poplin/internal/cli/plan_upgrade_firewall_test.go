@@ -36,7 +36,8 @@ func TestPlanOfUpgradeHasSSHBesideALoadBalancerWithItsPort(t *testing.T) {
 	t.Chdir(t.TempDir())
 
 	for _, port := range []string{"22", "2222"} {
-		documents := strings.NewReplacer("ENTRIES", "", "2222", port, "port: 80", "port: "+port).Replace(firewallOf050)
+		ports := "ports: [{port: " + port + "}], loadBalancerSourceRanges: [0.0.0.0/0]"
+		documents := strings.NewReplacer("ENTRIES", "", "2222", port, "ports: [{port: 80}]", ports).Replace(firewallOf050)
 		must(t, os.WriteFile("all.yaml", []byte(documents), 0o644))
 
 		expect(t, "plan --upgrade --fail-on harmful .", 1, "no longer reach SSH if it has the restricted port "+port+";")

@@ -62,7 +62,7 @@ func closedByPolicies(c *schema.Config) []planner.Consequence {
 	lost := slices.DeleteFunc(planner.CompareDocuments(&unread, c), func(x planner.Consequence) bool { return x.Access == "" })
 
 	remedy := fmt.Sprintf("`networkPolicy: audit` in the Cluster (%s) keeps all open, and records what they would deny", c.Cluster.Place)
-	if len(c.BarredPolicies) > 0 || c.HasUnreadNamespaces() { // with audit, nodes would reject their errors
+	if c.HasInvalidPolicies { // with audit, nodes would reject their errors
 		remedy = fmt.Sprintf("`networkPolicy: \"off\"` in the Cluster (%s) keeps all open", c.Cluster.Place)
 	}
 
