@@ -72,7 +72,7 @@ func (c *checker) openLoadBalancer(p schema.Ports) *schema.Service {
 
 	isRestricted := func(port schema.ServicePort) bool { return port.Protocol == p.Protocol && port.Port == p.First }
 	return lists.First(c.config.Services, func(s *schema.Service) bool {
-		return s.Type == schema.LoadBalancer && len(s.SourceRanges) == 0 && slices.ContainsFunc(s.Ports, isRestricted)
+		return len(s.LoadBalancerIPs) > 0 && len(s.SourceRanges) == 0 && slices.ContainsFunc(s.Ports, isRestricted)
 	})
 }
 

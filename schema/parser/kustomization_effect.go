@@ -73,7 +73,7 @@ func (f kustomizationField) isListOfEdits() bool {
 func (c *checker) flagKustomization(k *kustomizationDocument, field kustomizationField, message string) {
 	remedy := useKustomizeOutput
 	if k.isFlux {
-		remedy = "edit that document, or add " + fluxKustomization + " to spec.ignoreKinds of the Cluster"
+		remedy = "move the change from here into that document, or add " + fluxKustomization + " to spec.ignoreKinds of the Cluster"
 	}
 
 	at := located{Position: field.at, object: "Kustomization", path: field.name}
@@ -98,12 +98,7 @@ func (c *checker) buildOf(k *kustomizationDocument) *build {
 			dir = c.fluxDirectory(k)
 		}
 
-		for _, f := range c.filesBelow(dir) {
-			b.documents = append(b.documents, f.documents...)
-			for _, inner := range f.kustomizations { // an overlay has its base in another directory
-				c.addResources(b, inner, false)
-			}
-		}
+		c.addFiles(b, c.filesBelow(dir), false)
 	}
 	return b
 }
@@ -150,23 +145,34 @@ func (c *checker) addResources(b *build, k *kustomizationDocument, applies bool)
 		}
 
 		for _, resource := range field.value.Content {
-			f := c.resourceFile(k.pathOf(resource.Value))
-			if f == nil || b.seen[f] {
-				continue
-			}
-
-			b.seen[f] = true
-			b.documents = append(b.documents, f.documents...)
-			for _, inner := range f.kustomizations {
-				c.addResources(b, inner, applies && field.is("components"))
-			}
+			c.addFiles(b, c.resourceFiles(k.pathOf(resource.Value)), applies && field.is("components"))
 		}
 	}
 }
 
-// resourceFile returns the file with a path, the kustomization of the directory with that path, or nil.
-func (c *checker) resourceFile(name string) *parsedFile {
-	return cmp.Or(c.fileAt(name), c.fileAt(path.Join(name, "kustomization.yaml")), c.fileAt(path.Join(name, "kustomization.yml")))
+// addFiles adds the documents of some files, and the resources of the kustomizations among them.
+func (c *checker) addFiles(b *build, files []*parsedFile, applies bool) {
+	for _, f := range files {
+		if b.seen[f] {
+			continue
+		}
+
+		b.seen[f] = true
+		b.documents = append(b.documents, f.documents...)
+		for _, inner := range f.kustomizations {
+			c.addResources(b, inner, applies)
+		}
+	}
+}
+
+// resourceFiles returns the file with a path, or the kustomization of the directory with that path. If Poplin does not
+// read that kustomization, for example because of .poplinignore, it returns all files of the directory.
+func (c *checker) resourceFiles(name string) []*parsedFile {
+	f := cmp.Or(c.fileAt(name), c.fileAt(path.Join(name, "kustomization.yaml")), c.fileAt(path.Join(name, "kustomization.yml")))
+	if f == nil {
+		return c.filesBelow(name)
+	}
+	return []*parsedFile{f}
 }
 
 // changedBy returns a document that a field would change, or nil. For a list of edits it returns one for each item.

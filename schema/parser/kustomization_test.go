@@ -62,6 +62,7 @@ func TestKustomizationsThatChangeDocuments(t *testing.T) {
 		{top, "{resources: [base], components: [component]}", "component/kustomization.yaml:1"},
 		{top, "{resources: [workloads.yaml], components: [component]}", ""},
 		{top, "{resources: [., base], nameSuffix: a}", changed},
+		{top, "{resources: [unlisted], patches: [{target: {kind: Service}}]}", "may change Service default/db"},
 		{top, "resources: [base", "cannot be read"},
 		{"empty/kustomization.yaml", "resources: [base", ""},
 		{"base/other.yaml", "{" + kind + ", namespace: shop}", changed},
@@ -81,6 +82,7 @@ func TestKustomizationsThatChangeDocuments(t *testing.T) {
 				"base/web.yaml":                serviceWith("", "ports: [{port: 80}]"),
 				"component/kustomization.yaml": "{kind: Component, patches: [{target: {kind: Service}}]}",
 				"overlay/kustomization.yaml":   "resources: [../base]",
+				"unlisted/db.yaml":             "{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {ports: [{port: 80}]}}",
 				test.path:                      test.content,
 			}, test.want)
 		})

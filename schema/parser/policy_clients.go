@@ -3,6 +3,7 @@ package parser
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
@@ -28,15 +29,23 @@ func (c *checker) hiddenClientRule() {
 				isHidden := func(client netip.Prefix) bool {
 					return client.Addr().Is4() == peer.Block.CIDR.Addr().Is4() && !admitsRange(rule.Peers, client)
 				}
-				if client := lists.First(clients, isHidden); client.IsValid() {
-					c.flagUnsafe(doc, syntax.Pointer("/spec/ingress").Item(i).Field("from").Item(j).Field("ipBlock"),
-						"this block admits all of %s (clientCIDRs or masquerade.exclude), because such a host "+
-							"has an address in podCIDRs when it comes through another node; "+
-							"also except podCIDRs and admit pods with a selector, or add the ipBlock %[1]s", client)
+				if hidden := lists.Filter(clients, isHidden); len(hidden) > 0 {
+					at := syntax.Pointer("/spec/ingress").Item(i).Field("from").Item(j).Field("ipBlock")
+					c.flagHiddenClients(doc, at, peer.Block, hidden)
 				}
 			}
 		}
 	}
+}
+
+func (c *checker) flagHiddenClients(doc *document, at syntax.Pointer, b *schema.IPBlock, clients []netip.Prefix) {
+	remedy := "add podCIDRs to except, and admit pods with a selector"
+	if isWithin(c.config.Cluster.PodCIDRs, b.CIDR) { // an exception must be smaller than its block
+		remedy = "replace this block with a selector"
+	}
+
+	c.flagUnsafe(doc, at, "hosts in %s pass this block, because a node that routes for them gives them its address in podCIDRs; "+
+		"to keep them out, %s; to admit them, add an ipBlock for them", strings.Join(lists.Map(clients, netip.Prefix.String), ", "), remedy)
 }
 
 // admitsRange reports whether one block among the peers has all addresses of a range.

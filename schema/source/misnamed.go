@@ -9,10 +9,13 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// restriction matches a text that may close something which other documents leave open: a policy, an Ingress that may
-// protect one path of a site, or a kustomization that edits documents.
-var restriction = regexp.MustCompile(`(?m)^[^#\n]*\bkind["']?\s*:\s*["']?(\w*NetworkPolicy|Ingress)(List)?\b` +
-	`|^(patches\w*|replacements|transformers|components|commonAnnotations):`)
+// These match a text that may close something which other documents leave open.
+var (
+	// restrictingKind matches a policy, or an Ingress, which may protect one path of a site.
+	restrictingKind = regexp.MustCompile(`(?m)^[^#\n]*\bkind["']?\s*:\s*["']?(\w*(Network|Authorization)Policy|Ingress)(List)?\b`)
+	// editingField matches a field with which a kustomization changes its documents.
+	editingField = regexp.MustCompile(`(?m)^(patches\w*|replacements|transformers|components|namespace|labels|common\w+):`)
+)
 
 // misnamed returns the message for a file that is not read, but seems to be a document, such as web.YAML or the
 // web.yaml.txt of Notepad. It returns "" for other files. The file may be a copy that is not meant to run, so it stays unread.
@@ -34,7 +37,7 @@ func (w *walker) skipFile(d document) {
 	switch {
 	case message == "":
 	case len(w.scan.unsafe) < maxWarnings && w.hasRestriction(d):
-		w.scan.unsafe = append(w.scan.unsafe, diagnosticAt(schema.Error, d.path, 0, "a restriction has no effect: "+message))
+		w.scan.unsafe = append(w.scan.unsafe, diagnosticAt(schema.Error, d.path, 0, "a restriction may be lost: "+message))
 	default:
 		w.scan.warn(d.path, 0, "%s", message)
 	}
@@ -47,6 +50,11 @@ func (w *walker) hasRestriction(d document) bool {
 		return false
 	}
 	w.searched += d.stamp.size
+
+	restriction := restrictingKind
+	if strings.HasPrefix(strings.ToLower(path.Base(d.path)), "kustomization") {
+		restriction = editingField
+	}
 
 	read, err := newReader().file(w.root, d)
 	return err == nil && restriction.Match(text.Decode(read.file.Content))

@@ -28,7 +28,7 @@ func TestRestrictionInMisnamedFileFailsValidateAndPlan(t *testing.T) {
 	inClone(t)
 	sh(t, "echo '{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: db}, spec: {podSelector: {}}}' >network/np.YAML")
 	for _, command := range []string{"validate", "plan --base HEAD --exit-code=false", "plan --upgrade"} {
-		expect(t, command+" network", 3, "^error: a restriction has no effect: this file is not read", "np.YAML")
+		expect(t, command+" network", 3, "^error: a restriction may be lost: this file is not read", "np.YAML")
 	}
 
 	sh(t, "echo np.YAML >>network/.poplinignore")
