@@ -210,8 +210,14 @@ func checkPlan(t *rapid.T, step rules.Step, p access.Packet, passed, passes bool
 		t.Fatalf("%+v opens, but a rollback would not say so", p)
 	}
 
-	// Status must not call a port closed that somebody outside reaches.
-	verdict, _ := judge(step.After, a.Ports.Ports[0])
+	// Status must not call a port closed that somebody outside reaches. The external IP of the Service has a row of its own,
+	// because its packets never reach a program with the same port.
+	row := a.Ports.Ports[0]
+	if p.Protocol == schema.TCP && to == netip.MustParseAddrPort("203.0.113.80:80") {
+		row.Addresses = []netip.Addr{to.Addr()}
+	}
+
+	verdict, _ := judge(step.After, row)
 	if verdict == view.Closed && step.After.Enforces() && passes && !isInside {
 		t.Fatalf("%+v passes a port that status calls closed", p)
 	}
