@@ -128,7 +128,7 @@ func TestSavedText(t *testing.T) {
 		{".revision", "v2 beta", "a.yaml bü.yaml", "", "no spaces"},
 		{"c.Yml", "", "a.yaml bü.yaml", "", "c.Yml: warning: this file is not read"},
 		{"c.json.txt", "", "a.yaml bü.yaml", "", "c.json.txt: warning: this file is not read"},
-		{"sub/Kustomization", "namespace: a", "a.yaml bü.yaml", "", "kustomization.yaml"},
+		{"sub/Kustomization", "resources: [a.yaml]", "a.yaml bü.yaml", "", "kustomization.yaml"},
 		{"c.txt", "", "a.yaml bü.yaml", "", ""},
 		{"c\xe4/\xf6.yaml", "", `a.yaml bü.yaml c\xe4/\xf6.yaml`, "", ""},
 	} {

@@ -20,6 +20,7 @@ func TestMisnamedFileWithRestrictionIsUnsafe(t *testing.T) {
 		{"np.JSON", `{"apiVersion": "networking.k8s.io/v1", "kind":"NetworkPolicy"}`, 1, 0},
 		{"admin.Yml", "items:\r\n- kind: 'Ingress'\r\n", 1, 0},
 		{"Kustomization", "resources: [web.yaml]\npatches:\n- path: password.yaml\n", 1, 0},
+		{"Kustomization", "namespace: a", 1, 0},
 		{"Kustomization", "resources: [web.yaml]\n", 0, 1},
 		{"kustomization.YAML", "resources: [np.yaml]\nnamespace: shop\n", 1, 0},
 		{"mesh.YAML", "kind: AuthorizationPolicy\n", 1, 0},
