@@ -27,6 +27,12 @@ var (
 	dockerPort   = regexp.MustCompile(`^veth[0-9a-f]{7}$`)
 )
 
+// EngineBridges returns the names of the bridges of Docker and podman among some links.
+func EngineBridges(links []netlink.Link) []string {
+	engines, _ := localBridges(links, readPodmanBridges(podmanNetworks))
+	return engines
+}
+
 // localBridges returns the bridges of containers and of guests, sorted. One with a port that may lead to other machines is neither.
 // A user can choose the name of a bridge: then Docker's ports tell, or ofPodman.
 func localBridges(links []netlink.Link, ofPodman []string) (engines, guests []string) {
