@@ -20,20 +20,31 @@ func (c *checker) hiddenClientRule() {
 	}
 
 	for _, doc := range c.policies {
-		for i, rule := range doc.policy.Ingress.Rules {
-			for j, peer := range rule.Peers {
-				if peer.Block == nil || !admitsSubnets(peer.Block, cluster) {
-					continue
-				}
+		for i := range doc.policy.Ingress.Rules {
+			c.hiddenClientsOfRule(doc, i, clients)
+		}
+	}
+}
 
-				isHidden := func(client netip.Prefix) bool {
-					return client.Addr().Is4() == peer.Block.CIDR.Addr().Is4() && !admitsRange(rule.Peers, client)
-				}
-				if hidden := lists.Filter(clients, isHidden); len(hidden) > 0 {
-					at := syntax.Pointer("/spec/ingress").Item(i).Field("from").Item(j).Field("ipBlock")
-					c.flagHiddenClients(doc, at, peer.Block, hidden)
-				}
-			}
+func (c *checker) hiddenClientsOfRule(doc *document, i int, clients []netip.Prefix) {
+	rules := doc.policy.Ingress.Rules
+	hasPods := func(peer schema.PolicyPeer) bool {
+		return peer.Block != nil && admitsSubnets(peer.Block, c.config.Cluster)
+	}
+	if !slices.ContainsFunc(rules[i].Peers, hasPods) {
+		return
+	}
+
+	denied := lists.Filter(clients, func(client netip.Prefix) bool { return !admitsClients(rules, client, rules[i].Ports) })
+	for j, peer := range rules[i].Peers {
+		if !hasPods(peer) {
+			continue
+		}
+
+		isSameFamily := func(client netip.Prefix) bool { return client.Addr().Is4() == peer.Block.CIDR.Addr().Is4() }
+		if hidden := lists.Filter(denied, isSameFamily); len(hidden) > 0 {
+			at := syntax.Pointer("/spec/ingress").Item(i).Field("from").Item(j).Field("ipBlock")
+			c.flagHiddenClients(doc, at, peer.Block, hidden)
 		}
 	}
 }
@@ -46,6 +57,14 @@ func (c *checker) flagHiddenClients(doc *document, at syntax.Pointer, b *schema.
 
 	c.flagUnsafe(doc, at, "hosts in %s pass this block, because a node that routes for them gives them its address in podCIDRs; "+
 		"to keep them out, %s; to admit them, add an ipBlock for them", strings.Join(lists.Map(clients, netip.Prefix.String), ", "), remedy)
+}
+
+// admitsClients reports whether one of the rules admits all addresses of a range to some ports. No ports stand for all.
+func admitsClients(rules []schema.PolicyRule, clients netip.Prefix, ports []schema.PolicyPort) bool {
+	return slices.ContainsFunc(rules, func(r schema.PolicyRule) bool {
+		hasClients := len(r.Peers) == 0 || admitsRange(r.Peers, clients)
+		return hasClients && (len(r.Ports) == 0 || len(ports) > 0 && len(lists.Without(ports, r.Ports)) == 0)
+	})
 }
 
 // admitsRange reports whether one block among the peers has all addresses of a range.

@@ -58,6 +58,10 @@ func TestUnsafeDocuments(t *testing.T) {
 	from := func(blocks ...string) string {
 		return policyText("p", "ingress: [{from: [{ipBlock: {"+strings.Join(blocks, "}}, {ipBlock: {")+"}}]}]")
 	}
+	twoRules := func(forPods, forClients string) string {
+		return policyText("p", "ingress: [{from: [{ipBlock: {cidr: 10.0.0.0/8}}], ports: ["+forPods+"]}, {"+forClients+"}]")
+	}
+	const lan, fromLAN = "clientCIDRs: [192.0.2.0/24]", "from: [{ipBlock: {cidr: 192.0.2.0/24}}]"
 	onHost := databaseText("db", "hostNetwork: true")
 	restricting := func(ports string) string {
 		return "loadBalancerCIDRs: [192.0.2.64/28], firewall: {mode: enforce, restrict: [" + ports + "]}"
@@ -109,6 +113,11 @@ func TestUnsafeDocuments(t *testing.T) {
 		"several clients":         {"clientCIDRs: [192.0.2.0/25, 192.0.2.128/25]", from("cidr: 10.0.0.0/8"), "192.0.2.0/25, 192.0.2.128/25"},
 		"client in second block":  {"clientCIDRs: [192.0.2.0/24]", from("cidr: 10.0.0.0/8", "cidr: 192.0.0.0/8"), ""},
 		"excepted, but admitted":  {"clientCIDRs: [192.0.2.0/24]", from("cidr: 0.0.0.0/0, except: [192.0.0.0/8]", "cidr: 192.0.2.0/24"), ""},
+		"client in second rule":   {lan, twoRules("{port: 80}", fromLAN), ""},
+		"rule with more ports":    {lan, twoRules("{port: 80}", fromLAN+", ports: [{port: 443}, {port: 80}]"), ""},
+		"rule for everybody":      {lan, twoRules("{port: 80}", "ports: [{port: 80}]"), ""},
+		"rule with fewer ports":   {lan, twoRules("{port: 80}, {port: 22}", fromLAN+", ports: [{port: 80}]"), "pass this block"},
+		"rule with one of all":    {lan, twoRules("", fromLAN+", ports: [{port: 80}]"), "pass this block"},
 		"block of one pod":        {"clientCIDRs: [192.0.2.0/24]", from("cidr: 10.244.1.7/32"), ""},
 		"client of other family":  {`clientCIDRs: ["2001:db8::/64"]`, from("cidr: 10.0.0.0/8"), ""},
 		"empty egress":            {"", policyText("p", "egress: []"), "does not restrict egress"},
