@@ -32,6 +32,20 @@ func (d *Daemon) Plan(ctx context.Context, tree *api.Tree) (api.Plan, error) {
 		return api.Plan{}, err
 	}
 
+	if tree != nil {
+		return d.planTree(ctx, *tree)
+	}
+
+	read, err := source.Read(d.o.ConfigDir)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	plan, err := d.planTree(ctx, api.Tree{Revision: read.Label(), Digest: read.Digest, Files: read.Files})
+	plan.Errors = slices.Concat(plan.Errors, read.Unsafe)
+	return plan, err
+}
+
+func (d *Daemon) planTree(ctx context.Context, tree api.Tree) (api.Plan, error) {
 	next, err := d.revisionToPlan(tree)
 	if err != nil {
 		return api.Plan{}, err
@@ -103,21 +117,13 @@ func (n *node) fork(ctx context.Context, next *revision.Revision) (f fork, err e
 }
 
 // revisionToPlan returns the revision to plan for, as parsed.
-func (d *Daemon) revisionToPlan(tree *api.Tree) (*revision.Revision, error) {
-	if tree == nil {
-		read, err := source.Read(d.o.ConfigDir)
-		if err != nil {
-			return nil, err
-		}
-		tree = &api.Tree{Revision: read.Label(), Digest: read.Digest, Files: read.Files}
-	}
-
+func (d *Daemon) revisionToPlan(tree api.Tree) (*revision.Revision, error) {
 	for _, r := range d.documents.Accepted() {
 		if r.Digest == tree.Digest {
 			return r, nil
 		}
 	}
-	return parseTree(*tree)
+	return parseTree(tree)
 }
 
 func parseTree(tree api.Tree) (*revision.Revision, error) {

@@ -208,7 +208,7 @@ func treeWith(name, documents string) api.Tree {
 
 // planLive is Daemon.Plan.
 func (n *fakeNode) planLive(tree api.Tree) (api.Plan, error) {
-	next, err := (&Daemon{process: n.process}).revisionToPlan(&tree)
+	next, err := (&Daemon{process: n.process}).revisionToPlan(tree)
 	if err != nil {
 		return api.Plan{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/schema/source"
 )
 
 // stateWithoutDaemon reads the kernel and the state directory. unreachable is the error of the daemon's socket.
@@ -39,16 +41,16 @@ func (p *planCommand) planWithoutDaemon(c *cobra.Command, tree *api.Tree, unreac
 		return api.Plan{}, err
 	}
 
+	var read source.Tree
 	if tree == nil {
 		if _, err := os.Stat(p.host.ConfigDir); errors.Is(err, fs.ErrNotExist) {
 			return api.Plan{}, fmt.Errorf("no daemon runs here, and %s does not exist\n%s", p.host.ConfigDir, elsewhere)
 		}
 
-		read, err := cmdutil.ReadTree(c, p.host.ConfigDir)
-		if err != nil {
+		if read, err = cmdutil.ReadSource(c, p.host.ConfigDir); err != nil {
 			return api.Plan{}, err
 		}
-		tree = &read
+		tree = new(cmdutil.WithoutWarnings(c, read))
 	}
 
 	// A node that the documents remove has a revision, and keeps its plan. Other users may be unable to read that.
@@ -56,5 +58,6 @@ func (p *planCommand) planWithoutDaemon(c *cobra.Command, tree *api.Tree, unreac
 	if entries, dirErr := os.ReadDir(o.StateDir); plan.From == "" && (err == nil || len(entries) == 0 && !os.IsPermission(dirErr)) {
 		err = cmp.Or(p.checkIsNode(o.Node, *tree), err)
 	}
+	plan.Errors = slices.Concat(plan.Errors, read.Unsafe)
 	return plan, exit.FromLocal(err, unreachable)
 }
