@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -68,16 +70,22 @@ func (x *exchange) endpointPath(path cleanPath) string {
 //
 // No single form suits all servers. Apache answers 502 to https:// on a plain connection, and nginx 400. Radicale reads
 // X-Forwarded-Proto, and answers 502 to http://. All of them refuse before they change anything.
+//
+// A request that may have begun is never repeated: a second MOVE deletes the destination, which may be the only copy by then.
 type webDAVTransport struct{ balancer }
 
 // RoundTrip implements http.RoundTripper.
 func (t webDAVTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := t.balancer.RoundTrip(r)
-	if err != nil || (response.StatusCode != http.StatusBadGateway && response.StatusCode != http.StatusBadRequest) {
-		return response, err
-	}
 	if !hasDestination(r) || r.Body != nil {
-		return response, nil
+		return t.balancer.RoundTrip(r)
+	}
+
+	r = r.Clone(r.Context())
+	r.Header.Set("Accept-Encoding", "identity") // isRefusal reads the answer
+
+	response, err := t.balancer.RoundTrip(r)
+	if err != nil || !isRefusal(response) {
+		return response, err
 	}
 
 	x := exchangeOf(r)
@@ -92,6 +100,25 @@ func (t webDAVTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	again := r.Clone(r.Context())
 	again.Header.Set("Destination", destination)
 	return t.balancer.RoundTrip(again)
+}
+
+// destinationRefusals are the words with which Apache and Radicale explain a 502 that is about the Destination.
+var destinationRefusals = []string{"Destination URI refers to different", "Remote destination not supported"}
+
+// isRefusal reports whether an answer proves that the server has not begun the request. The status 502 alone does not: an
+// endpoint such as nginx also sends it if the server behind it dies in the middle. The body stays whole.
+func isRefusal(response *http.Response) bool {
+	if response.StatusCode != http.StatusBadGateway {
+		return response.StatusCode == http.StatusBadRequest
+	}
+
+	start, _ := io.ReadAll(io.LimitReader(response.Body, 1024)) // the next read of the body fails too
+	response.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(start), response.Body), response.Body}
+
+	return slices.ContainsFunc(destinationRefusals, func(words string) bool { return bytes.Contains(start, []byte(words)) })
 }
 
 // endpointDestination returns the request's Destination as an endpoint would write it, or "" if it is on another site.

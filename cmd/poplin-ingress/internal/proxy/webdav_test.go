@@ -9,6 +9,8 @@ import (
 	"testing"
 )
 
+const apacheRefusal = "<h1>Bad Gateway</h1>\n<p>Destination URI refers to different scheme or port (https://hostname:443)"
+
 func TestMoveGetsTheDestinationThatTheServerTakes(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int32
@@ -19,6 +21,9 @@ func TestMoveGetsTheDestinationThatTheServerTakes(t *testing.T) {
 				io.WriteString(w, destination)
 			} else {
 				w.WriteHeader(refusal)
+				if scheme == "http" && refusal == http.StatusBadGateway {
+					io.WriteString(w, apacheRefusal)
+				}
 			}
 		})
 	}
@@ -33,12 +38,47 @@ func TestMoveGetsTheDestinationThatTheServerTakes(t *testing.T) {
 		{"MOVE", "a", "/new", "200 http://a/new after 2"},
 		{"MOVE", "r", "https://r/new", "200 https://r/new after 1"},
 		{"MOVE", "x", "https://x/dav/new", "200 http://inner/files/new after 2"},
-		{"MOVE", "a", "https://elsewhere/new", "502  after 1"},
-		{"DELETE", "a", "https://a/new", "502  after 1"},
+		{"MOVE", "a", "https://elsewhere/new", "502 " + apacheRefusal + " after 1"},
+		{"DELETE", "a", "https://a/new", "502 " + apacheRefusal + " after 1"},
 	} {
 		r := p.ask(c.method+" /dav/old", c.host, "Destination: "+c.destination)
 		equal(t, c.method+" to "+c.destination, fmt.Sprint(r.StatusCode, " ", r.body, " after ", requests.Swap(0)), c.want)
 	}
+}
+
+// TestMoveThatMayHaveBegunIsNotRepeated has an endpoint that is a gateway itself, and loses its server during the request.
+func TestMoveThatMayHaveBegunIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	pages := map[string]string{"/empty": "", "/short": "Bad Gateway", "/long": strings.Repeat("The server has gone. ", 500)}
+	gateway := startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		page, ok := pages[r.URL.Path]
+		if !ok {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(http.StatusBadGateway)
+		io.WriteString(w, page)
+	})
+	p := startProxy(t, parsedTable(t, map[string]*testEndpoint{"gateway": gateway}, rule{"a", "/", "gateway", nil}))
+
+	for _, method := range []string{"MOVE ", "COPY "} {
+		for _, path := range []string{"/empty", "/short", "/long", "/crash"} {
+			r := p.ask(method+path, "a", "Destination: https://a/new", "Idempotency-Key: 1")
+			equal(t, method+path, fmt.Sprint(r.StatusCode, " after ", requests.Swap(0)), "502 after 1")
+			if page, ok := pages[path]; ok {
+				equal(t, "the page of "+path, r.body, page)
+			}
+		}
+	}
+}
+
+func TestRefusalOfMoveIsNotCompressed(t *testing.T) {
+	t.Parallel()
+	echo := startEndpoint(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("Accept-Encoding")) })
+	p := startProxy(t, parsedTable(t, map[string]*testEndpoint{"echo": echo}, rule{"a", "/", "echo", nil}))
+
+	equal(t, "Accept-Encoding", p.ask("MOVE /old", "a", "Destination: https://a/new", "Accept-Encoding: gzip").body, "identity")
 }
 
 func TestMoveWritesToNoRestrictedPath(t *testing.T) {
