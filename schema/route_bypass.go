@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -21,6 +22,35 @@ type RouteBypass struct {
 	IsNearMiss bool
 	// IsIntended says that OpenPathsAnnotation covers the path.
 	IsIntended bool
+	// IsClosed says that Route.Closed has the path.
+	IsClosed bool
+}
+
+// ClosedPaths are paths of a backend for which a route answers 403. Proxies get this type as JSON.
+type ClosedPaths struct {
+	// Guard is the rule of the routes that protect the paths. With IsNearMiss, the paths are those that it only seems to match.
+	Guard      PathRule `json:"guard"`
+	IsNearMiss bool     `json:"isNearMiss,omitempty"`
+	// Allow and Deny are the source ranges of the guard. If both are empty, the paths are closed to all clients.
+	Allow []netip.Prefix `json:"allow,omitempty"`
+	Deny  []netip.Prefix `json:"deny,omitempty"`
+
+	// Except has the narrower routes that take their paths out of the guard's protection.
+	Except []PathRule `json:"except,omitempty"`
+	// Open has the starts of the paths that are open on purpose, in lower case. A final slash also matches the end of a path.
+	Open []string `json:"open,omitempty"`
+}
+
+// PathRule has the fields of a Route that say which paths its backend gets.
+type PathRule struct {
+	Match   PathMatch `json:"match"`
+	Path    string    `json:"path,omitempty"`
+	Rewrite string    `json:"rewrite,omitempty"`
+}
+
+// Rule returns the fields of the route that say which paths its backend gets.
+func (r *Route) Rule() PathRule {
+	return PathRule{Match: r.Match, Path: r.Path, Rewrite: r.Options.Rewrite}
 }
 
 // String describes the bypass in a sentence.
@@ -32,7 +62,11 @@ func (b RouteBypass) String() string {
 		return fmt.Sprintf("%s (class %s)", r.URL(), r.Class)
 	}
 
-	return fmt.Sprintf("%s reaches %s of %s without %s of %s", name(b.Route), Printable(b.Path), b.Route.Application, b.Lacks, name(b.Guard))
+	format := "%s reaches %s of %s without %s of %s"
+	if b.IsClosed {
+		format = "%s would reach %s of %s without %s of %s, so such requests get 403"
+	}
+	return fmt.Sprintf(format, name(b.Route), Printable(b.Path), b.Route.Application, b.Lacks, name(b.Guard))
 }
 
 // HasPath reports whether the path of the bypass includes that of another one, apart from case and a final slash.
@@ -41,14 +75,14 @@ func (b RouteBypass) HasPath(path string) bool {
 	return strings.EqualFold(path, b.Path) || (isPrefix && strings.HasPrefix(strings.ToLower(path)+"/", start))
 }
 
-// Remedy says how to close the bypass, or how to declare it.
+// Remedy says how to remove the bypass, or how to declare it.
 func (b RouteBypass) Remedy() string {
 	if b.Guard.Refusal != "" {
 		return fmt.Sprintf("first correct Ingress %s, which is not served", b.Guard.Document)
 	}
 	if b.IsNearMiss && b.Guard.Match == MatchPrefix {
 		return fmt.Sprintf(`ImplementationSpecific matches whole segments, unlike in ingress-nginx; in Ingress %s, add the annotation `+
-			`nginx.ingress.kubernetes.io/use-regex: "true" to cover these paths, or write pathType: Prefix`, b.Guard.Document)
+			`nginx.ingress.kubernetes.io/use-regex: "true" to cover these paths, or write pathType: Prefix to leave them open`, b.Guard.Document)
 	}
 
 	fixed, _, _ := strings.Cut(b.Path, "*")
@@ -56,15 +90,24 @@ func (b RouteBypass) Remedy() string {
 		fixed = before[:strings.LastIndexByte(before, '/')+1] // the annotation is a list
 	}
 
-	paths := append(slices.Clone(b.Route.OpenPaths), cmp.Or(strings.TrimSuffix(fixed, "/"), "/"))
-	intent := fmt.Sprintf("if that is intended, give Ingress %s the annotation %s: %q",
-		b.Route.Document, OpenPathsAnnotation, strings.Join(paths, ", "))
-
+	intent := b.Route.HowToOpen(fixed)
 	if b.IsNearMiss {
 		return fmt.Sprintf("many applications ignore a final slash, so write pathType: Prefix in Ingress %s; %s", b.Guard.Document, intent)
 	}
 	return "give that path the same restriction on both routes; " + intent
 }
+
+// HowToOpen names the annotation which says that the route serves a path without a restriction on purpose.
+func (r *Route) HowToOpen(path string) string {
+	paths := append(slices.Clone(r.OpenPaths), cmp.Or(strings.TrimSuffix(path, "/"), "/"))
+	return fmt.Sprintf("to leave it open, give Ingress %s the annotation %s: %q", r.Document, OpenPathsAnnotation, strings.Join(paths, ", "))
+}
+
+// Root returns the shortest path of the route.
+func (r *Route) Root() string { return cmp.Or(r.StandIn, r.Path, "/") }
+
+// ClosesOpenLogin reports whether the route has a login server, and must be closed while that admits everybody.
+func (r *Route) ClosesOpenLogin() bool { return r.Options.Login != nil && !r.IsOpenOnPurpose(r.Root()) }
 
 // IsOpenOnPurpose reports whether one of the OpenPaths covers a path, in which an asterisk stands for any text.
 func (r *Route) IsOpenOnPurpose(path string) bool {

@@ -5,6 +5,19 @@ package schema
 type RouteExtras struct {
 	CORS          *RouteCORS          `json:"cors,omitempty"`
 	ProxyRedirect *RouteProxyRedirect `json:"proxyRedirect,omitempty"`
+	Affinity      *RouteAffinity      `json:"affinity,omitempty"`
+}
+
+// RouteAffinity describes the cookie that keeps a visitor at one endpoint.
+type RouteAffinity struct {
+	Name   string `json:"name"`
+	Path   string `json:"path"`
+	Domain string `json:"domain,omitempty"`
+	MaxAge int    `json:"maxAge,omitempty"` // in seconds; 0: until the browser is closed
+	// SameSite is strict, lax, none or "".
+	SameSite string `json:"sameSite,omitempty"`
+	// Secure also gives a cookie that attribute if the request has come without TLS.
+	Secure bool `json:"secure,omitempty"`
 }
 
 // RouteCORS lets the scripts of other origins use a route.

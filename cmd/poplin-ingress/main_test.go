@@ -222,8 +222,28 @@ func TestSavedTable(t *testing.T) {
 	}
 
 	const content = `{"format":%d,"place":{"boot":"b","netns":7,"cookie":9},"table":{"version":"2"}}`
-	for text, isUsable := range map[string]bool{fmt.Sprintf(content, 1): true, fmt.Sprintf(content, 2): false, "{": false, "": false} {
+	for text, isUsable := range map[string]bool{
+		fmt.Sprintf(content, 1): true, fmt.Sprintf(content, 2): true, fmt.Sprintf(content, 3): false, "{": false, "": false,
+	} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		equal(t, text, open(here).load() != nil, isUsable)
+	}
+}
+
+func TestCompatibleSavedTables(t *testing.T) {
+	here := place{Boot: "b", Netns: 7, Cookie: 9}
+	for _, name := range []string{"table-1.json", "table-2.json"} {
+		fixture := newTableFile(filepath.Join("testdata", name), here, slog.New(slog.DiscardHandler))
+		copied := newTableFile(filepath.Join(t.TempDir(), name), here, fixture.log)
+		must(t, copied.write(fixture.load()))
+
+		want, err := os.ReadFile(fixture.path)
+		must(t, err)
+		got, err := os.ReadFile(copied.path)
+		must(t, err)
+
+		_, gotTable, _ := strings.Cut(string(got), `"table":`)
+		_, wantTable, _ := strings.Cut(string(want), `"table":`)
+		equal(t, name, gotTable+"\n", wantTable)
 	}
 }

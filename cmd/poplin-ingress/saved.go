@@ -19,7 +19,8 @@ import (
 )
 
 // tableFormat is the version of savedTable. Raise it when an older program would misread a file, or miss a restriction.
-const tableFormat = 1
+// Version 1 has no ingress.Closed.
+const tableFormat = 2
 
 // The pauses after a table was saved, and after that has failed.
 const (

@@ -41,6 +41,9 @@ type ingressDraft struct {
 	hasRules bool
 	options  routeOptions
 
+	// labelledClass is the value of classAnnotation among the labels of an Ingress without a class, or "".
+	labelledClass string
+
 	routes       []routeDraft
 	certificates map[string]certificateDraft // by name
 
@@ -104,7 +107,7 @@ func (f *fileParser) parseIngress(doc *document, n *syntax.Node, violations []co
 func (c *conversion) ingress(spec *syntax.Node) *ingressDraft {
 	out := &ingressDraft{options: c.routeOptions(), certificates: map[string]certificateDraft{}}
 	c.ingressClass(spec, out)
-	c.checkIngressLabels()
+	c.checkIngressLabels(out)
 
 	rules := elements(spec.Get("rules"))
 	out.hasRules = len(rules) > 0
@@ -285,7 +288,7 @@ func (c *conversion) certificates(entries []*syntax.Node, hosts map[string]bool,
 	case len(out.certificates) == 0:
 		c.refuse("/spec/tls", "a certificate needs a name, but neither tls nor a rule has a host; add one, or remove tls")
 	case hosts[""]:
-		c.warn("/spec/tls", "the rules without a host are not redirected to HTTPS; give each rule a host")
+		c.warn("/spec/tls", "the rules without a host are redirected to HTTPS only if they have a login; give each rule a host")
 	default:
 		c.checkSpelling(hosts, out)
 	}
@@ -306,7 +309,7 @@ func (c *conversion) checkSpelling(hosts map[string]bool, d *ingressDraft) {
 
 	for _, name := range slices.Sorted(maps.Keys(d.certificates)) {
 		if !used[name] {
-			c.warn(d.certificates[name].at, "no rule has the host %s, and tls lacks %s, which gets plain HTTP; correct one of them", name, plain[0])
+			c.warn(d.certificates[name].at, "no rule has the host %s, and tls lacks %s, which gets no HTTPS; correct one of them", name, plain[0])
 			return
 		}
 	}
@@ -358,6 +361,7 @@ func (c *conversion) finishRoutes(out *ingressDraft) {
 		r.Options = o.RouteOptions
 		r.Extras = o.extras
 		r.OpenPaths = o.openPaths
+		r.Precaution = o.precaution
 		r.TLS = out.covers(r.Host)
 		r.Redirect = o.redirects(r.TLS)
 

@@ -1,6 +1,7 @@
 package parser
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -97,8 +98,8 @@ func decidesAccess(key string) bool {
 	return key == classAnnotation || (isOfController && explainRestriction(name) != "")
 }
 
-// checkIngressLabels warns of annotations among the labels. The routes stay served, because the labels are valid.
-func (c *conversion) checkIngressLabels() {
+// checkIngressLabels finds annotations among the labels. One that would restrict access as an annotation closes the routes.
+func (c *conversion) checkIngressLabels(out *ingressDraft) {
 	metadata := c.root.Get("metadata")
 	labels := metadata.Get("labels")
 	if labels == nil {
@@ -106,8 +107,25 @@ func (c *conversion) checkIngressLabels() {
 	}
 
 	for key := range labels.Entries {
-		if decidesAccess(key) && metadata.Get("annotations").Get(key) == nil {
-			c.warn(syntax.Pointer("/metadata/labels").Field(key), "%s has no effect as a label; move it to metadata.annotations", key)
+		if !decidesAccess(key) || metadata.Get("annotations").Get(key) != nil {
+			continue
+		}
+
+		label, at := annotationOf(labels, key), syntax.Pointer("/metadata/labels").Field(key)
+		message := fmt.Sprintf("%s has no effect as a label; move it to metadata.annotations", key)
+
+		trial := &conversion{root: c.root, meta: c.meta} // its findings are dropped
+		switch asAnnotation := trial.optionsOf(nginxAnnotations{label}); {
+		case asAnnotation.restricts():
+			message += ", or remove it to leave the site open"
+			out.options.lacking = cmp.Or(out.options.lacking, message)
+			out.options.precaution = cmp.Or(out.options.precaution, message)
+			c.refuse(at, "%s", message)
+		case key == classAnnotation && out.class == "":
+			out.labelledClass = label.value
+			fallthrough
+		default:
+			c.warn(at, "%s", message)
 		}
 	}
 }

@@ -49,6 +49,8 @@ type routeOptions struct {
 	patterns                  bool   // another controller reads paths of all types as patterns
 	isCanary                  bool   // the routes repeat those of another Ingress, for a part of the requests
 
+	// precaution is the schema.Route.Precaution of all routes, or "".
+	precaution string
 	// lacking explains the first annotation that may restrict access, and that Poplin cannot follow.
 	lacking string
 	// ignored has the warnings about annotations that have no effect, and do not concern access.
@@ -98,7 +100,23 @@ type nginxAnnotations []annotation
 
 // take removes the annotation with a name from the list, and returns it.
 func (list *nginxAnnotations) take(name string) (_ annotation, found bool) {
-	i := slices.IndexFunc(*list, func(a annotation) bool { return a.key == nginxPrefix+name })
+	return list.takeFirst(func(a annotation) bool { return a.key == nginxPrefix+name })
+}
+
+// takeCompatible is take for a name that means the same with all compatiblePrefixes.
+func (list *nginxAnnotations) takeCompatible(name string) (_ annotation, found bool) {
+	if a, found := list.take(name); found {
+		return a, true
+	}
+
+	return list.takeFirst(func(a annotation) bool {
+		prefix, rest, _ := strings.Cut(a.key, "/")
+		return rest == name && slices.Contains(compatiblePrefixes, prefix)
+	})
+}
+
+func (list *nginxAnnotations) takeFirst(matches func(annotation) bool) (_ annotation, found bool) {
+	i := slices.IndexFunc(*list, matches)
 	if i < 0 {
 		return annotation{}, false
 	}
@@ -118,7 +136,10 @@ func (c *conversion) routeOptions() routeOptions {
 	}
 	slices.SortFunc(list, func(a, b annotation) int { return cmp.Compare(a.key, b.key) })
 
-	var out routeOptions
+	return c.optionsOf(list)
+}
+
+func (c *conversion) optionsOf(list nginxAnnotations) (out routeOptions) {
 	c.readRateLimit(&list, &out)
 	c.readPassword(&list, &out)
 	c.readLogin(&list, &out)
@@ -126,6 +147,7 @@ func (c *conversion) routeOptions() routeOptions {
 	c.readRedirects(&list, &out)
 	c.readProxyRedirect(&list, &out)
 	c.readCORS(&list, &out)
+	out.readAffinity(&list)
 
 	for _, a := range list {
 		if a.expectsHTTPS() {

@@ -33,25 +33,31 @@ func (o *routeOptions) readOpenPaths(a annotation) {
 	o.openPaths = paths
 }
 
-// checkBypasses sets the Bypasses of the Config, and warns of those that are not intended. routes are those of the winners.
+// checkBypasses sets the Bypasses of the Config and the closed paths of routes. It warns of the bypasses that are not intended.
+// routes are those of the winners.
 func (c *checker) checkBypasses(routes []*schema.Route, winners []candidate) {
 	c.config.Bypasses = nil
 	if !slices.ContainsFunc(routes, (*schema.Route).IsRestricted) {
 		return
 	}
 
-	bypasses, isComplete := router.Bypasses(routes, c.twins(routes))
-	c.config.Bypasses = bypasses
-	if !isComplete {
+	found := router.Bypasses(routes, c.twins(routes))
+	c.config.Bypasses = found.Bypasses
+	for route, closed := range found.Closed {
+		route.Closed = closed
+	}
+
+	if found.IsPartial {
 		c.warn(c.cluster, "/spec/ingress", "too many routes with different restricted paths lead to one backend, so not all were "+
-			"checked for ways around their restrictions; give those paths a common prefix")
+			"checked for ways around their restrictions, and no such way is closed; "+
+			"give those paths a common prefix")
 	}
 
 	// A warning for /a/* stands for those of the same document below it.
 	warned := map[*document][]schema.RouteBypass{}
 	byLength := func(a, b schema.RouteBypass) int { return cmp.Compare(len(a.Path), len(b.Path)) }
 
-	for _, b := range slices.SortedStableFunc(slices.Values(bypasses), byLength) {
+	for _, b := range slices.SortedStableFunc(slices.Values(found.Bypasses), byLength) {
 		culprit := b.Route
 		if b.IsNearMiss {
 			culprit = b.Guard
@@ -60,7 +66,7 @@ func (c *checker) checkBypasses(routes []*schema.Route, winners []candidate) {
 		i, _ := slices.BinarySearchFunc(routes, culprit, (*schema.Route).Compare)
 		x := winners[i]
 		covers := func(wider schema.RouteBypass) bool {
-			return wider.Route.Document == b.Route.Document && wider.HasPath(b.Path)
+			return wider.Route.Document == b.Route.Document && wider.HasPath(b.Path) && (wider.IsClosed || !b.IsClosed)
 		}
 
 		if !b.IsIntended && len(warned[x.doc]) < maxBypassWarnings && !slices.ContainsFunc(warned[x.doc], covers) {

@@ -20,6 +20,28 @@ func (a annotation) expectsHTTPS() bool {
 	return false
 }
 
+// checkPlainLogin keeps an Ingress with tls from asking for a login over plain HTTP, as it would after a typo in a host. The
+// route redirects if HTTPS may work, and is refused otherwise.
+func (c *checker) checkPlainLogin(x candidate, secured map[classHost]bool) {
+	route, draft := x.route, x.doc.ingress
+	if !route.Options.HasLogin() || len(draft.certificates) == 0 || route.Redirect || draft.options.noRedirect || route.Refusal != "" {
+		return
+	}
+
+	const remedy = `list its host in spec.tls, or allow plain HTTP with the annotation ` + nginxPrefix + `ssl-redirect: "false"`
+	route.Precaution = "it would ask for its login over plain HTTP; " + remedy
+
+	_, parent, _ := strings.Cut(route.Host, ".")
+	hasProxyInFront := len(c.config.Cluster.Ingress.Class(route.Class).TrustedProxies) > 0
+	if route.Host == "" || secured[classHost{route.Class, "*." + parent}] || hasProxyInFront {
+		route.Redirect = true
+		return
+	}
+
+	route.Refusal = route.Precaution
+	c.warn(x.doc, x.draft.at, "%s%s", notServed(x.draft.at), route.Refusal)
+}
+
 // checkScheme warns of a route without tls that seems to rely on the default certificate of another proxy, and reports whether it has.
 func (c *checker) checkScheme(x candidate, secured map[classHost]bool) bool {
 	route, options := x.route, &x.doc.ingress.options

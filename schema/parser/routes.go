@@ -113,6 +113,8 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 
 			x := candidate{&route, draft, doc}
 			c.checkBackend(x)
+			c.checkLabelledClass(x)
+			c.checkPlainLogin(x, secured)
 
 			hasWarned = hasWarned || c.checkScheme(x, secured)
 			out = append(out, x)
@@ -120,6 +122,18 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 	}
 
 	return out
+}
+
+// checkLabelledClass refuses a route in the default class if a label names another class, whose proxies may be private.
+func (c *checker) checkLabelledClass(x candidate) {
+	class := x.doc.ingress.labelledClass
+	if x.route.Refusal != "" || class == x.route.Class || c.config.Cluster.Ingress.Class(class) == nil {
+		return
+	}
+
+	x.route.Precaution = fmt.Sprintf("its class %s is only a label; move %s to metadata.annotations, or remove it for the class %s",
+		class, classAnnotation, x.route.Class)
+	x.route.Refusal = x.route.Precaution // the label has a warning already
 }
 
 type classHost struct{ class, host string }

@@ -186,7 +186,10 @@ func TestAnnotationsThatAreServed(t *testing.T) {
 		"nginx.org/proxy-connect-timeout: 2m": {effect: " timeouts {2m0s 0s 0s}"},
 		nginx + "proxy-read-timeout: long":    {warning: "not a number of seconds"},
 		"haproxy.org/timeout-queue: 5s":       {warning: "has no effect"},
-		nginx + "affinity: cookie":            {warning: "has no effect"},
+		nginx + "affinity: cookie":            {},
+		nginx + "affinity: ip":                {warning: "has no effect"},
+		nginx + "session-cookie-name: route":  {warning: "it needs affinity"},
+		nginx + `hsts: "true"`:                {warning: "has no effect"},
 		nginx + `enable-cors: "true"`:         {},
 		`haproxy.org/enable-cors: "true"`:     {warning: "write " + nginx + "enable-cors"},
 

@@ -14,17 +14,26 @@ const (
 	maxSearchCost = 20_000_000
 	costOfPath    = 50  // of trying an example of one route on another
 	costOfPattern = 500 // the same with a regular expression
+	costOfClosure = 500 // of a schema.ClosedPaths; each item of its lists adds costOfPath
 )
+
+// Findings are the result of Bypasses.
+type Findings struct {
+	Bypasses []schema.RouteBypass
+	// Closed has the value of schema.Route.Closed for each route with a closed bypass.
+	Closed map[*schema.Route][]schema.ClosedPaths
+	// IsPartial says that there are too many routes to compare them all. Nothing is closed then, because the names of the
+	// hosts would decide which.
+	IsPartial bool
+}
 
 // Bypasses finds the routes that reach a path of a backend without a restriction that another route puts on that path.
 // Hosts and classes do not matter, because most applications ignore them. Two cases are no bypass: a request that the proxy
 // refuses because of Table.Guards, and a path that a narrower route of the restricted host opens.
 //
-// twins has, for a schema.Route.Application, the others with the same endpoints. isComplete is false if there are too many routes.
-func Bypasses(routes []*schema.Route, twins map[string][]string) (found []schema.RouteBypass, isComplete bool) {
-	if !slices.ContainsFunc(routes, (*schema.Route).IsRestricted) {
-		return nil, true
-	}
+// twins has, for a schema.Route.Application, the others with the same endpoints.
+func Bypasses(routes []*schema.Route, twins map[string][]string) Findings {
+	var found []schema.RouteBypass
 
 	s := newSearch(routes, twins)
 	for _, r := range s.routes {
@@ -34,14 +43,21 @@ func Bypasses(routes []*schema.Route, twins map[string][]string) (found []schema
 
 		for _, application := range s.applicationsOf(r) {
 			for _, key := range s.guards[application] {
-				found = append(found, s.compare(r, s.groups[key])...)
+				found = append(found, s.compare(r, key)...)
 				if s.cost++; s.cost > maxSearchCost {
-					return found, false
+					return partialFindings(found)
 				}
 			}
 		}
 	}
-	return found, true
+	return Findings{Bypasses: found, Closed: s.closed}
+}
+
+func partialFindings(found []schema.RouteBypass) Findings {
+	for i := range found {
+		found[i].IsClosed = false
+	}
+	return Findings{Bypasses: found, IsPartial: true}
 }
 
 // search is the state of Bypasses.
@@ -54,6 +70,9 @@ type search struct {
 	guards map[string][]shape // by application
 	groups map[shape][]*Route
 	cost   int
+
+	closures map[shape][]*Closure // of the groups that have needed them
+	closed   map[*schema.Route][]schema.ClosedPaths
 }
 
 type classHost struct{ class, host string }
@@ -69,6 +88,7 @@ func newSearch(routes []*schema.Route, twins map[string][]string) *search {
 	s := &search{
 		twins: twins, tables: map[string]*Table[*Route]{}, sites: map[classHost][]*Route{},
 		guards: map[string][]shape{}, groups: map[shape][]*Route{},
+		closures: map[shape][]*Closure{}, closed: map[*schema.Route][]schema.ClosedPaths{},
 	}
 
 	for _, listed := range routes {
@@ -111,8 +131,9 @@ func (s *search) applicationsOf(r *Route) []string {
 	return append([]string{r.listed.Application}, s.twins[r.listed.Application]...)
 }
 
-// compare returns the bypasses of a route around a group of guards, one for each distinct path.
-func (s *search) compare(r *Route, guards []*Route) (found []schema.RouteBypass) {
+// compare returns the bypasses of a route around a group of guards, one for each distinct path. It closes those that it may.
+func (s *search) compare(r *Route, group shape) (found []schema.RouteBypass) {
+	guards := s.groups[group]
 	isStricter := func(guard *Route) bool {
 		s.cost++
 		return guard.missingFrom([]*Route{r}) != ""
@@ -132,9 +153,12 @@ func (s *search) compare(r *Route, guards []*Route) (found []schema.RouteBypass)
 		}
 
 		if b := s.bypassAt(r, guards, target); b.Guard != nil {
+			b.IsClosed = s.mayClose(b, group, target)
 			found = append(found, b)
 		}
 	}
+
+	s.close(r, group, found)
 	return found
 }
 
@@ -145,7 +169,8 @@ func (r *Route) costOfExample() int {
 	return costOfPattern
 }
 
-// bypassAt returns a bypass at one path of the backend, if possible one that is not intended, or else the zero value.
+// bypassAt returns a bypass at one path of the backend, or else the zero value. It prefers one that is not intended, and
+// among those one whose guard is served.
 func (s *search) bypassAt(r *Route, guards []*Route, target string) (found schema.RouteBypass) {
 	passed := s.follow(r, target)
 	if passed == nil {
@@ -163,10 +188,13 @@ func (s *search) bypassAt(r *Route, guards []*Route, target string) (found schem
 		// A private network that may skip restrictions is a further way in, so the other routes do not need its ranges.
 		isFurtherWay := !guard.listed.Options.HasLogin() && guard.listed.IsOpenOnPurpose(path)
 
-		found = schema.RouteBypass{Route: r.listed, Guard: guard.listed, Path: path, Lacks: lacks, IsNearMiss: guard.isNearMiss}
-		found.IsIntended = isFurtherWay || r.listed.IsOpenOnPurpose(path)
-		if !found.IsIntended {
-			break
+		b := schema.RouteBypass{Route: r.listed, Guard: guard.listed, Path: path, Lacks: lacks, IsNearMiss: guard.isNearMiss}
+		b.IsIntended = isFurtherWay || r.listed.IsOpenOnPurpose(path)
+		if !b.IsIntended && b.Guard.Refusal == "" {
+			return b
+		}
+		if found.Guard == nil || found.IsIntended {
+			found = b
 		}
 	}
 	return found
@@ -205,20 +233,27 @@ func (s *search) follow(r *Route, target string) []*Route {
 
 // isOpenedAtHost reports whether a narrower route of the guard's host takes a path out of its protection, as /api does beside /.
 func (s *search) isOpenedAtHost(guard *Route, target string) bool {
-	applications := s.applicationsOf(guard)
-
-	return slices.ContainsFunc(s.sites[classHost{guard.listed.Class, guard.listed.Host}], func(r *Route) bool {
+	return slices.ContainsFunc(s.siteOf(guard), func(r *Route) bool {
 		s.cost++
-		if r == guard || !r.forwards() || !slices.Contains(applications, r.listed.Application) || !r.image.has(target) {
-			return false
-		}
-		if !r.isNarrower(guard) && (!guard.image.covers(r.image) || r.image.covers(guard.image)) {
-			return false
-		}
-
-		passed := s.follow(r, target)
-		return passed != nil && guard.missingFrom(passed) != ""
+		return r.image.has(target) && s.isWithin(r, guard) && s.leadsAround(r, guard, target)
 	})
+}
+
+// siteOf returns the routes with the class and the host of a route.
+func (s *search) siteOf(r *Route) []*Route { return s.sites[classHost{r.listed.Class, r.listed.Host}] }
+
+// isWithin reports whether a route forwards a part of a guard's paths to the guard's application.
+func (s *search) isWithin(r, guard *Route) bool {
+	if r == guard || !r.forwards() || !slices.Contains(s.applicationsOf(guard), r.listed.Application) {
+		return false
+	}
+	return r.isNarrower(guard) || (guard.image.covers(r.image) && !r.image.covers(guard.image))
+}
+
+// leadsAround reports whether a request gets through a route to a path of the backend without a restriction of the guard.
+func (s *search) leadsAround(r, guard *Route, target string) bool {
+	passed := s.follow(r, target)
+	return passed != nil && guard.missingFrom(passed) != ""
 }
 
 // missingFrom names a restriction of the route that a result of follow lacks, or returns "".

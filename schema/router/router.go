@@ -6,7 +6,8 @@
 // Among the paths of one host, an exact one wins, and then the longest text, as in ingress-nginx. But the length of a
 // pattern says little about what it matches. So a stricter route keeps its requests unless the other one is narrower.
 //
-// guards.go keeps rewrites from leading around restrictions. bypasses.go finds the ways around them that stay open.
+// guards.go keeps rewrites from leading around restrictions. bypasses.go finds the other ways around them, and closed.go
+// describes those that proxies close.
 package router
 
 import (

@@ -24,10 +24,12 @@ func (r *Route) nearMisses() *Route {
 			other += "/"
 		}
 		missed.examples = []string{other}
-		missed.test = func(p string) bool { return p == other }
+		missed.test = func(p string) bool { return strings.EqualFold(p, other) }
 	case r.listed.IsLoosePrefix:
 		missed.examples = []string{path + anything}
-		missed.test = func(p string) bool { return strings.HasPrefix(p, path) && !r.Matches(p) }
+		missed.test = func(p string) bool {
+			return len(p) >= len(path) && strings.EqualFold(p[:len(path)], path) && !r.image.has(p)
+		}
 	default:
 		return nil
 	}

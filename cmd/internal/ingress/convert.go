@@ -19,6 +19,11 @@ func NewRoute(route *schema.Route) Route {
 		out.Guarded = route.Guarded || route.Options.HasLogin()
 		out.Options = schema.RouteOptions{Rewrite: route.Options.Rewrite}
 		out.Extras = schema.RouteExtras{}
+		return out
+	}
+
+	if closesLogin := route.ClosesOpenLogin(); closesLogin || len(route.Closed) > 0 {
+		out.Closed = &Closed{Paths: route.Closed, OpenLogin: closesLogin}
 	}
 	return out
 }

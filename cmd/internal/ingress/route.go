@@ -16,8 +16,9 @@ import (
 // Route is a schema.Route as a proxy needs it; the fields are described there.
 //
 // No proxy serves a route of which it misses a part. A route with more than the basic fields is encoded as a refused one,
-// with the real one inside, and a proxy takes that only if it knows all its keys. The Extras stand beside it, where unknown
-// keys are skipped. Saved tables and release 0.5.0 have this form.
+// with the real one inside, and a proxy takes that only if it knows all its keys. The Extras and Closed stand beside it,
+// where unknown keys are skipped: without them, a proxy serves what the route's document says.
+// Saved tables and release 0.5.0 have this form.
 type Route struct {
 	// Document is NAMESPACE/NAME. Counters and the access log name it.
 	Document string           `json:"document"`
@@ -37,6 +38,7 @@ type Route struct {
 	MaxBody  int64               `json:"maxBody,omitempty"`
 	Options  schema.RouteOptions `json:"options,omitzero"`
 	Extras   schema.RouteExtras  `json:"-"`
+	Closed   *Closed             `json:"-"` // or nil
 
 	// Refused says that the route answers all its requests with an error.
 	Refused bool `json:"refused,omitempty"`
@@ -44,6 +46,16 @@ type Route struct {
 	// IsUnknown says that the route is refused because this program does not know a part of it.
 	IsUnknown bool `json:"-"`
 }
+
+// Closed is what a proxy closes of a route because it would be open by mistake.
+type Closed struct {
+	Paths []schema.ClosedPaths `json:"paths,omitempty"`
+	// OpenLogin closes the whole route while its login server admits everybody.
+	OpenLogin bool `json:"openLogin,omitempty"`
+}
+
+// ClosesOpenLogin reports whether the route is closed while its login server admits everybody.
+func (r *Route) ClosesOpenLogin() bool { return r.Closed != nil && r.Closed.OpenLogin }
 
 // Compile converts the route for the router.
 func (r *Route) Compile() (*router.Route, error) {
@@ -72,7 +84,7 @@ func (r *Route) IsImplied() bool { return r.Options.Location != nil && r.Options
 func (r *Route) basic() Route {
 	return Route{
 		Document: r.Document, Host: r.Host, Match: r.Match, Path: r.Path, Backend: r.Backend, Protocol: r.Protocol, Timeouts: r.Timeouts,
-		Redirect: r.Redirect, Allow: r.Allow, Deny: r.Deny, MaxBody: r.MaxBody, Refused: r.Refused, Extras: r.Extras,
+		Redirect: r.Redirect, Allow: r.Allow, Deny: r.Deny, MaxBody: r.MaxBody, Refused: r.Refused, Extras: r.Extras, Closed: r.Closed,
 	}
 }
 
@@ -91,12 +103,13 @@ type envelope struct {
 	plainRoute
 	Inner  json.RawMessage    `json:"inner,omitempty"`
 	Extras schema.RouteExtras `json:"extras,omitzero"`
+	Closed *Closed            `json:"closed,omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (r Route) MarshalJSON() ([]byte, error) {
 	inner, err := json.Marshal(plainRoute(r))
-	if err != nil || (r.isBasic() && r.Extras == schema.RouteExtras{}) {
+	if err != nil || (r.isBasic() && r.Extras == schema.RouteExtras{} && r.Closed == nil) {
 		return inner, err
 	}
 
@@ -110,7 +123,7 @@ func (r Route) MarshalJSON() ([]byte, error) {
 		outer.Match = schema.MatchPrefix
 		outer.Path = cmp.Or(r.StandIn, "/")
 	}
-	return json.Marshal(envelope{outer, inner, r.Extras})
+	return json.Marshal(envelope{outer, inner, r.Extras, r.Closed})
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -138,6 +151,7 @@ func (r *Route) UnmarshalJSON(data []byte) error {
 	}
 
 	r.Extras = outer.Extras
+	r.Closed = outer.Closed
 	return nil
 }
 

@@ -78,15 +78,21 @@ var routeProblems = []Problem{
 		Remedy:  "Read the log of the application. `poplin status routes` names the endpoints.",
 	},
 	{
+		Code: "route-paths-closed", Level: Serious, Shared: true,
+		Meaning: "An open route answers 403 for [paths of its backend](guides/logins.md#protect-a-path-on-all-routes) that another " +
+			"route protects with a login or source ranges.",
+		Remedy: "Give those paths the same restriction on both routes. To leave them open, add the annotation that the problem names.",
+	},
+	{
 		Code: "route-unprotected", Level: Warning, Shared: true,
-		Meaning: "A route [reaches a path of a backend](guides/logins.md#protect-a-path-on-all-routes) without the login or the source " +
-			"ranges that another route has for it.",
+		Meaning: "A route reaches a path of a backend without the restriction of another route, and " +
+			"[may be meant to](reference/proxy.md#closed-paths).",
 		Remedy: "Give that path the same restriction on both routes. If the difference is intended, add the annotation that the " +
 			"problem names.",
 	},
 	{
-		Code: "route-login-open", Level: Warning,
-		Meaning: "The login server of a route [admits an anonymous visitor](guides/logins.md#use-a-login-server).",
+		Code: "route-login-open", Level: Serious,
+		Meaning: "A route answers 503, because its login server [admits an anonymous visitor](guides/logins.md#use-a-login-server).",
 		Remedy: "Correct the annotation `auth-url` of the Ingress, or the rules of the login server. If it is intended, add the " +
 			"annotation that the problem names.",
 	},

@@ -162,7 +162,10 @@ func toApp(host, path string, annotations ...string) string {
 	fields := ""
 	for _, a := range annotations {
 		name, value, _ := strings.Cut(a, ": ")
-		fields += fmt.Sprintf("nginx.ingress.kubernetes.io/%s: %q, ", name, value)
+		if !strings.Contains(name, "/") {
+			name = "nginx.ingress.kubernetes.io/" + name
+		}
+		fields += fmt.Sprintf("%s: %q, ", name, value)
 	}
 
 	return fmt.Sprintf(`{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: r%x, annotations: {%s}},

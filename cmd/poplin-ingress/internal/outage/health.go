@@ -38,6 +38,8 @@ type History struct {
 // health records how the requests for one route end. Its size does not depend on them.
 type health struct {
 	watcher *Watcher
+	// visitorsCheck is held while a request waits for a check of the login.
+	visitorsCheck sync.Mutex
 
 	mu      sync.Mutex
 	history History

@@ -2,6 +2,7 @@ package outage
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -13,13 +14,18 @@ import (
 // openLogin says whether the login server of a route admits everybody, as an ordinary site in auth-url does. It needs health.mu.
 //
 // Visitors cannot show that, because a server may admit one for its address or for any header. So the proxy asks about an
-// anonymous one: when the server is new, and when a verdict contradicts the last answer.
+// anonymous one: when the server is new, when a verdict contradicts the last answer, and at intervals while the route is in
+// use or closed. A check without an answer changes nothing.
 type openLogin struct {
-	isOpen     bool
-	isKnown    bool // the server has answered the last check
-	isDue      bool
-	isChecking bool
-	changes    int // of the login; a check is void if there was one while it ran
+	isOpen  bool
+	isKnown bool // the server has answered the last check
+	closes  bool // the route is closed while the login is open
+	// checked is when the last check has ended. It is zero if the login or its endpoints have changed since then.
+	checked time.Time
+	changes int // of the login; a check is void if there was one while it ran
+
+	// Watcher.Run makes the checks that are due.
+	isDue, isChecking bool
 }
 
 // noteLoginServer has a route's login checked if it or its endpoints differ from those in the old state.
@@ -35,10 +41,58 @@ func (s *state) noteLoginServer(r *Route, old *state) {
 	if !isSame {
 		*check = openLogin{isChecking: check.isChecking, changes: check.changes + 1}
 	}
-	if login != nil {
-		server := ingress.BackendName(login.Server)
-		check.isDue = check.isDue || !isSame || !slices.Equal(s.table.Backends[server], old.table.Backends[server])
+	check.closes = r.ClosesOpenLogin()
+	if login == nil {
+		return
 	}
+
+	if server := ingress.BackendName(login.Server); !isSame || !slices.Equal(s.table.Backends[server], old.table.Backends[server]) {
+		check.isDue = true
+		check.checked = time.Time{}
+	}
+}
+
+// HasOpenLogin reports whether a request that the login server has admitted must be refused, because that admits everybody.
+//
+// The request waits for a check if it is the first one for this server, or an anonymous one after a pause. Otherwise strangers
+// would enter until Watcher.Run has noticed.
+func (r *Route) HasOpenLogin(request *http.Request) bool {
+	if !r.ClosesOpenLogin() {
+		return false
+	}
+
+	h := r.health
+	state := func() (isOpen, needsCheck bool) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+
+		check := &h.openLogin
+		isSuspect := !check.isOpen && isAnonymous(request) && time.Since(check.checked) >= h.watcher.Limits.Calm
+		return check.isOpen, check.checked.IsZero() || isSuspect
+	}
+
+	if isOpen, needsCheck := state(); !needsCheck {
+		return isOpen
+	}
+
+	h.visitorsCheck.Lock()
+	defer h.visitorsCheck.Unlock()
+
+	if _, needsCheck := state(); needsCheck {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(request.Context()), h.watcher.Limits.Probe)
+		defer cancel()
+
+		if r.checkLogin(ctx) {
+			wake.Signal(h.watcher.suspected) // Run goes on with the checks, and the next report has the result
+		}
+	}
+
+	isOpen, _ := state()
+	return isOpen
+}
+
+func isAnonymous(r *http.Request) bool {
+	return r.Header["Cookie"] == nil && r.Header["Authorization"] == nil
 }
 
 // noteVerdict has the login checked again if the verdict on an exchange suggests that the server has changed.
@@ -49,10 +103,10 @@ func (h *health) noteVerdict(x *Exchange) {
 	}
 
 	isAdmitted := x.Verdict.Status/100 == 2
-	isAnonymous := x.Request.Header["Cookie"] == nil && x.Request.Header["Authorization"] == nil
-	contradicts := isAdmitted != check.isOpen && (isAnonymous || !isAdmitted)
+	contradicts := isAdmitted != check.isOpen && (isAnonymous(x.Request) || !isAdmitted)
+	isStale := !check.isKnown || time.Since(check.checked) >= h.watcher.Limits.Eager
 
-	if contradicts || (isAdmitted && !check.isKnown) {
+	if contradicts || (isAdmitted && isStale) {
 		check.isDue = true
 		wake.Signal(h.watcher.suspected)
 	}
@@ -68,38 +122,57 @@ func (h *health) beginLoginCheck(wasChecking bool) bool {
 		return false
 	}
 
-	check.isChecking = check.isDue
+	check.isChecking = check.isDue || (check.isOpen && check.closes)
 	check.isDue = false
 	return check.isChecking
 }
 
-// checkLogin finds out whether the login server admits everybody. Its pauses limit how often visitors can cause that.
-func (e *examination) checkLogin(ctx context.Context) {
+// watchLogin makes the checks of a route while they are due. Its pauses limit how often visitors can cause them.
+func (e *examination) watchLogin(ctx context.Context) {
 	for {
-		e.health.mu.Lock()
-		changes := e.health.openLogin.changes
-		e.health.mu.Unlock()
+		if r := e.route(); r.asksLoginServer() {
+			e.watcher.probing <- struct{}{}
+			hasChanged := r.checkLogin(ctx)
+			<-e.watcher.probing
 
-		e.watcher.probing <- struct{}{}
-		v := e.askAsAnonymous(ctx, false)
-		if v.Status/100 == 2 {
-			v = e.askAsAnonymous(ctx, true) // a server may open only the start page
+			if hasChanged {
+				e.changed()
+			}
 		}
-		<-e.watcher.probing
 
-		e.health.mu.Lock()
-		check := &e.health.openLogin
-		check.isKnown = v.Status != 0 && changes == check.changes
-		if isOpen := v.Status/100 == 2; check.isKnown && isOpen != check.isOpen {
-			check.isOpen = isOpen
-			e.changed()
-		}
-		e.health.mu.Unlock()
-
-		if !wake.Wait(ctx, time.After(e.watcher.Limits.Calm)) || !e.health.beginLoginCheck(true) {
+		if !wake.Wait(ctx, time.After(e.watcher.Limits.Calm)) || e.route() == nil || !e.health.beginLoginCheck(true) {
 			return
 		}
 	}
+}
+
+// checkLogin finds out whether the login server admits everybody.
+func (r *Route) checkLogin(ctx context.Context) (hasChanged bool) {
+	h := r.health
+	h.mu.Lock()
+	changes := h.openLogin.changes
+	h.mu.Unlock()
+
+	// A server may open only the start page, or only one of the hosts of a wildcard.
+	v := r.askAboutStartPage(ctx)
+	if v.Status/100 == 2 {
+		v = r.askAsAnonymous(ctx, r.exampleHost(), r.examplePath(ProbeName))
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	check := &h.openLogin
+	if changes != check.changes {
+		return false
+	}
+
+	wasOpen := check.isOpen
+	check.checked = time.Now()
+	if check.isKnown = v.Status != 0; check.isKnown {
+		check.isOpen = v.Status/100 == 2
+	}
+	return check.isOpen != wasOpen
 }
 
 // exampleHost returns a host whose requests the route can get.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
@@ -65,9 +66,68 @@ func TestLoginThatAdmitsEverybody(t *testing.T) {
 	expectOpen("*.c")
 
 	isOpen.Store(true)
-	p.expectAnswers(map[string]string{"a/": "a/"})
+	eventually(t, "the route closes", func() bool {
+		c := p.dial()
+		defer c.Close()
+
+		c.send("GET /", "a")
+		return c.reply().StatusCode == http.StatusServiceUnavailable
+	})
 	expectOpen("*.c a")
 
 	p.SetTable(parsedTable(t, services, toApp("a", "/", withLogin)))
 	expectOpen("")
+}
+
+func TestLoginThatAdmitsEverybodyClosesItsRoute(t *testing.T) {
+	t.Parallel()
+	var status, questions atomic.Int32
+	status.Store(http.StatusOK)
+
+	services := usualServices(t)
+	services["changing"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Cookie") != "session=ann" {
+			questions.Add(1)
+			w.WriteHeader(int(status.Load()))
+		}
+	})
+	services["tenants"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Forwarded-Host") != "public.d" {
+			checkSession(w, r)
+		}
+	})
+
+	table := parsedTable(t, services, toApp("a", "/", "auth-url: http://changing/"),
+		toApp("b", "/", "auth-url: http://app/", "web.poplin/open-paths: /"), toApp("*.d", "/", "auth-url: http://tenants/"))
+
+	// Even the first visitor is kept out, before the watcher has had its turn.
+	fresh := startProxy(t, table, func(w *outage.Watcher) { w.Limits.Pause = time.Hour })
+	fresh.expectAnswers(map[string]string{"a/": "503", "b/": "b/", "public.d/": "public.d/"}, "Cookie: any=thing")
+
+	p := startProxy(t, table, func(w *outage.Watcher) {
+		w.Limits.Pause = 5 * time.Millisecond
+		w.Limits.Calm = 5 * time.Millisecond
+	})
+	isOpen := func() bool {
+		return slices.ContainsFunc(p.RouteStates(), func(s ingress.RouteState) bool { return s.Host == "a" && s.LoginIsOpen })
+	}
+	eventually(t, "the login is known to be open", isOpen)
+
+	// A server that cannot be asked about an anonymous visitor changes nothing.
+	status.Store(http.StatusInternalServerError)
+	asked := questions.Load()
+	eventually(t, "the check goes on", func() bool { return questions.Load() > asked+3 })
+	p.expectAnswers(map[string]string{"a/": "503"}, "Cookie: session=ann")
+
+	status.Store(http.StatusUnauthorized)
+	eventually(t, "the route opens without a visitor", func() bool { return !isOpen() })
+	p.expectAnswers(map[string]string{"a/": "a/"}, "Cookie: session=ann")
+
+	status.Store(http.StatusInternalServerError)
+	p.expectAnswers(map[string]string{"a/": "a/"}, "Cookie: session=ann")
+
+	// One public host does not close the others of a wildcard.
+	for range 20 {
+		p.expectAnswers(map[string]string{"public.d/": "public.d/", "private.d/": "401"})
+	}
 }

@@ -64,9 +64,12 @@ func (h *health) beginLoginExamination() bool {
 // show an outage, because it may have caused the error with its headers.
 func (e *examination) examineLogin(ctx context.Context) {
 	for {
-		e.watcher.probing <- struct{}{}
-		fault := e.askAsAnonymous(ctx, false).Fault
-		<-e.watcher.probing
+		var fault ingress.Fault
+		if r := e.route(); r.asksLoginServer() {
+			e.watcher.probing <- struct{}{}
+			fault = r.askAboutStartPage(ctx).Fault
+			<-e.watcher.probing
+		}
 
 		if ctx.Err() != nil || !e.judgeLogin(fault) || !wake.Wait(ctx, time.After(e.watcher.Limits.Pause)) {
 			return
@@ -74,26 +77,37 @@ func (e *examination) examineLogin(ctx context.Context) {
 	}
 }
 
-// askAsAnonymous asks the login server about a visitor of the route's own path, or of one below it. The result is zero if the
-// route no longer has a login.
-func (e *examination) askAsAnonymous(ctx context.Context, isBelow bool) Verdict {
-	r := e.watcher.state.Load().byKey[e.key]
-	if r == nil || r.health != e.health || r.Refused || r.Options.Login == nil {
-		return Verdict{}
+// route returns the current version of the examined route, or nil if it has left the table.
+func (e *examination) route() *Route {
+	if r := e.watcher.state.Load().byKey[e.key]; r != nil && r.health == e.health {
+		return r
+	}
+	return nil
+}
+
+// asksLoginServer reports whether the route is served behind a login server. r may be nil.
+func (r *Route) asksLoginServer() bool { return r != nil && !r.Refused && r.Options.Login != nil }
+
+// askAboutStartPage asks the login server about an anonymous visitor of the route's own path, at a host that it knows.
+func (r *Route) askAboutStartPage(ctx context.Context) Verdict {
+	path := r.Root()
+	if !r.paths.Matches(path) {
+		path = r.examplePath("")
 	}
 
-	target := r.Root()
-	if isBelow {
-		target = r.examplePath(ProbeName)
-	} else if !r.paths.Matches(target) {
-		target = r.examplePath("")
-	}
+	r.health.mu.Lock()
+	host := cmp.Or(r.health.history.Host, r.exampleHost())
+	r.health.mu.Unlock()
 
-	e.health.mu.Lock()
-	site := Site{Host: cmp.Or(e.health.history.Host, r.exampleHost()), Secure: e.health.history.Secure || r.Redirect}
-	e.health.mu.Unlock()
+	return r.askAsAnonymous(ctx, host, path)
+}
 
-	return r.prober.AskLoginServer(ctx, site, target)
+func (r *Route) askAsAnonymous(ctx context.Context, host, path string) Verdict {
+	r.health.mu.Lock()
+	site := Site{Host: host, Secure: r.health.history.Secure || r.Redirect}
+	r.health.mu.Unlock()
+
+	return r.prober.AskLoginServer(ctx, site, path)
 }
 
 // judgeLogin applies the result of a probe, and reports whether the examination goes on.

@@ -35,7 +35,7 @@ func (w *Watcher) Run(ctx context.Context, changed func()) {
 				running.Go(func() { begin().examineLogin(ctx) })
 			}
 			if r.health.beginLoginCheck(false) {
-				running.Go(func() { begin().checkLogin(ctx) })
+				running.Go(func() { begin().watchLogin(ctx) })
 			}
 		}
 	}

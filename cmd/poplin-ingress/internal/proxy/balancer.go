@@ -39,7 +39,11 @@ func (balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 	d.dialTimeout = min(x.proxy.limits.dial, d.connectLimit())
 	d.upload = newUpload(r.Body, d.wire)
 
-	e := x.state.backends[x.route.Backend].pick(nil, x.proxy.limits.avoid)
+	b := x.state.backends[x.route.Backend]
+	e := b.pinned(x.pins())
+	if e == nil {
+		e = b.pick(nil, x.proxy.limits.avoid)
+	}
 	if e == nil {
 		return nil, errNoEndpoints
 	}

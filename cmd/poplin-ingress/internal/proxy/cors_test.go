@@ -24,9 +24,9 @@ func TestCORS(t *testing.T) {
 	services["own"] = startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set(allowOriginHeader, "https://own.test") })
 
 	p := startProxy(t, parsedTable(t, services,
-		toApp("all", "/", withCORS), toApp("password", "/", withCORS, withOrigins, withPassword),
+		toApp("all", "/", withCORS, openPaths+"/"), toApp("password", "/", withCORS, withOrigins, withPassword),
 		toApp("login", "/", withCORS, withOrigins, withLogin, "cors-allow-credentials: false"),
-		toApp("far", "/", withCORS, withOrigins, withRange), toApp("mistake", "/", withCORS, "cors-allow-origin: app.test"),
+		toApp("far", "/", withCORS, withOrigins, withRange), toApp("mistake", "/", withCORS, "cors-allow-origin: app.test", openPaths+"/"),
 		rule{"own", "/", "own", []string{withCORS}}, rule{"listed", "/", "own", []string{withCORS, withOrigins}}))
 
 	for _, c := range []struct{ host, origin, preflight, get string }{
@@ -62,7 +62,7 @@ func TestCORSOpensNoRestrictedPath(t *testing.T) {
 	const near = "allowlist-source-range: 127.0.0.1"
 	table, warnings := parsedTableAndWarnings(t, usualServices(t),
 		toApp("password", "/", withCORS, withPassword), toApp("near", "/", withCORS, near, "cors-allow-origin: https://a.test, *"),
-		toApp("open", "/", withCORS), toApp("open", "/admin", near))
+		toApp("open", "/", withCORS, openPaths+"/"), toApp("open", "/admin", near))
 	p := startProxy(t, table)
 
 	equal(t, "warnings", strings.Count(fmt.Sprint(warnings), "needs explicit origins"), 2)

@@ -7,8 +7,6 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"path"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +14,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/router"
 )
 
 func TestRewriteLeadsAroundNoRestriction(t *testing.T) {
@@ -35,7 +32,8 @@ func TestRewriteLeadsAroundNoRestriction(t *testing.T) {
 			map[string]string{"a/x/admin": "a/admin"}},
 		"into an exception": {[]rule{strip, toApp("a", "/", withLogin), toApp("a", "/api")},
 			map[string]string{"a/x/api/b": "a/api/b", "a/x/b": "403"}},
-		"from another host": {[]rule{strip, toApp("b", "/admin", withLogin), toApp("c", "/", withLogin)},
+		"from another host": {[]rule{toApp("a", "/x/(.*)", "rewrite-target: /$1", openPaths+"/"),
+			toApp("b", "/admin", withLogin), toApp("c", "/", withLogin)},
 			map[string]string{"a/x/admin": "403", "a/x/b": "a/b"}},
 		"by the Host header": {[]rule{toApp("a", "/", "upstream-vhost: b:80"), toApp("b", "/", withLogin)}, map[string]string{"a/": "403"}},
 		"of another backend": {[]rule{strip, {"a", "/", "other", []string{withLogin}}}, map[string]string{"a/x/admin": "a/admin"}},
@@ -168,93 +166,6 @@ func (p *testProxy) getInProcess(host, target, cookie string) (s seen) {
 	p.ServeHTTP(response, request)
 	_ = json.Unmarshal(response.Body.Bytes(), &s)
 	return s
-}
-
-// With several hosts for one Service and all path types, a protected path is reached without its login only at a host
-// that a warning names.
-func TestLoginIsPassedOnlyWithAWarning(t *testing.T) {
-	t.Parallel()
-	services := usualServices(t)
-	p := startProxy(t, new(ingress.Table))
-
-	// protects matches the paths of the application that the author of a rule means to protect.
-	type guard struct {
-		rule     rule
-		protects string
-	}
-	guards := rapid.SampledFrom([]guard{
-		{toApp("", "/admin", withLogin), `^/admin(/|$)`},
-		{toApp("", "/admin", withLogin, "pathType: Exact"), `^/admin/?$`},
-		{toApp("", "/admin", withLogin, "pathType: ImplementationSpecific"), `^/admin`},
-		{toApp("", "/admin/", withLogin, "pathType: ImplementationSpecific"), `^/admin/`},
-		{toApp("", "/(admin|root)(/|$)", withLogin, "use-regex: true"), `^/(admin|root)(/|$)`},
-		{toApp("", "/panel(/|$)(.*)", withLogin, "rewrite-target: /admin/$2"), `^/admin/`},
-		{toApp("", "/", withLogin), `^/`},
-	})
-	hosts := rapid.SampledFrom([]string{"a.test", "a.test", "www.a.test", "b.test", "*.test", ""})
-	pathTypes := rapid.SampledFrom([]string{"Prefix", "Exact", "ImplementationSpecific"})
-	paths := rapid.SampledFrom([]string{"/", "/", "/pub", "/admin", "/admin/x", "/ADMIN", "/admin.php", "/pub/(.*)", "/(.*)",
-		"/(.*)/x/(.*)", `/.*\.css`, "/(..)(.*)"})
-	targets := rapid.SampledFrom([]string{"", "", "", "", "/$1", "/$2", "/ad$1", "/files/$1", "/admin", "/admin/$1"})
-	pieces := rapid.SampledFrom(strings.Fields(`/admin /admin /admin /pub /panel /root /x / /.. ; %2F min /ADMIN /%61dmin .css .php`))
-
-	open := rapid.Custom(func(t *rapid.T) rule {
-		r := toApp(hosts.Draw(t, "host"), paths.Draw(t, "path"), "pathType: "+pathTypes.Draw(t, "type"))
-		r.annotations = append(r.annotations, "rewrite-target: "+targets.Draw(t, "target"))
-		if strings.Contains(r.path, "*") {
-			r.annotations = append(r.annotations, "use-regex: true")
-		}
-		return r
-	})
-
-	var passed, quiet int
-	rapid.Check(t, func(rt *rapid.T) {
-		g := guards.Draw(rt, "guard")
-		protects := regexp.MustCompile(g.protects)
-
-		var rules []rule
-		guarded := rapid.SliceOfNDistinct(hosts, 1, 3, rapid.ID).Draw(rt, "guarded hosts")
-		for _, g.rule.host = range guarded {
-			rules = append(rules, g.rule)
-		}
-
-		// An open route of a guarded host is a deliberate exception if it takes a part of the protected paths.
-		rules = append(rules, slices.DeleteFunc(rapid.SliceOfN(open, 1, 4).Draw(rt, "open"), func(r rule) bool {
-			isPart := g.rule.path == "/" || strings.HasPrefix(strings.ToLower(r.path), "/admin")
-			return isPart && slices.Contains(guarded, r.host)
-		})...)
-
-		table, warnings := parsedTableAndWarnings(t, services, rules...)
-		p.SetTable(table)
-
-		warned := map[string]bool{}
-		for _, w := range warnings {
-			if url, _, found := strings.Cut(w.Message, " reaches "); found {
-				host, _, _ := strings.Cut(strings.Fields(strings.TrimPrefix(url, "http://"))[0], "/")
-				warned[strings.TrimSuffix(host, "*")] = true
-			}
-		}
-		quiet += 1 - min(len(warned), 1)
-
-		for _, parts := range rapid.SliceOfN(rapid.SliceOfN(pieces, 1, 4), 30, 30).Draw(rt, "requests") {
-			for _, host := range []string{"a.test", "www.a.test", "b.test", "c.test", "other"} {
-				target := "/" + strings.TrimPrefix(strings.Join(parts, ""), "/")
-				got := p.getInProcess(host, target, "").Target
-				if got == "" || !protects.MatchString(pathsInApplications(got)[0]) {
-					continue
-				}
-
-				passed++
-				if names := router.Hosts(host); !warned[names[0]] && !warned[names[1]] && !warned[names[2]] {
-					rt.Fatalf("%s%s arrives as %s; the rules are %q, and the hosts with a warning %v", host, target, got, rules, warned)
-				}
-			}
-		}
-	})
-
-	if passed == 0 || quiet == 0 {
-		t.Errorf("only %d requests passed a login, and %d trees had no warning", passed, quiet)
-	}
 }
 
 func TestLongPathBesideRanges(t *testing.T) {

@@ -48,6 +48,7 @@ func wireFor(r *http.Request, protocol schema.BackendProtocol) wire {
 type endpoint struct {
 	address     netip.AddrPort
 	host        string // address as text
+	pin         string
 	dialTimeout time.Duration
 	sessions    func() tls.ClientSessionCache
 
@@ -62,7 +63,7 @@ type endpoint struct {
 
 func newEndpoint(address netip.AddrPort, dialTimeout time.Duration) *endpoint {
 	return &endpoint{
-		address: address, host: address.String(), dialTimeout: dialTimeout, transports: map[wire]*http.Transport{},
+		address: address, host: address.String(), pin: pinOf(address), dialTimeout: dialTimeout, transports: map[wire]*http.Transport{},
 		sessions: sync.OnceValue(func() tls.ClientSessionCache { return tls.NewLRUClientSessionCache(0) }),
 	}
 }
@@ -150,6 +151,8 @@ func (e *endpoint) isAvoided() bool {
 
 // backend balances requests among endpoints by smooth weighted round robin.
 type backend struct {
+	byPin map[string]*endpoint // it does not change
+
 	mu      sync.Mutex
 	members []member
 }
@@ -166,7 +169,7 @@ func (s *state) setBackends(old *state, dialTimeout time.Duration) {
 	s.endpoints = make(map[netip.AddrPort]*endpoint, len(old.endpoints))
 
 	for name, endpoints := range s.table.Backends {
-		b := new(backend)
+		b := &backend{byPin: make(map[string]*endpoint, len(endpoints))}
 		for _, listed := range endpoints {
 			e := s.endpoints[listed.Address]
 			if e == nil {
@@ -177,6 +180,7 @@ func (s *state) setBackends(old *state, dialTimeout time.Duration) {
 			}
 
 			s.endpoints[listed.Address] = e
+			b.byPin[e.pin] = e
 			b.members = append(b.members, member{endpoint: e, weight: max(listed.Weight, 1)})
 		}
 

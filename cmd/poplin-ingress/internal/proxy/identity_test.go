@@ -14,7 +14,7 @@ func TestForgedIdentityNeverArrives(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, parsedTable(t, usualServices(t),
 		toApp("a", "/", withLogin, "auth-response-headers: Set-Cookie, x-user,X-Role, Authorization"),
-		toApp("a", "/api"), toApp("b", "/"), rule{"c", "/", "other", nil}))
+		toApp("a", "/api"), toApp("b", "/", openPaths+"/"), rule{"c", "/", "other", nil}))
 
 	headers := []string{
 		"Cookie: session=ann", "Authorization: Bearer own", "Connection: X-User",

@@ -38,12 +38,14 @@ func (x *exchange) passesLogin() bool {
 	}
 
 	switch status := x.verdict.Status; {
-	case status/100 == 2:
+	case status/100 == 2 && !x.route.watched.HasOpenLogin(x.request):
 		return true
-	case status == 0:
+	case status == 0 || status/100 == 2:
 		x.answer(http.StatusServiceUnavailable)
 	case status == http.StatusUnauthorized && login.SignIn != "" && x.canSignIn():
 		x.redirect(expandURL(login.SignIn, x.variable), http.StatusFound)
+	case status/100 == 3 && isCall(x.request):
+		x.answer(http.StatusUnauthorized)
 	case status/100 == 3:
 		x.redirect(x.verdict.header.Get("Location"), status)
 	default:
@@ -63,10 +65,18 @@ func (x *exchange) canSignIn() bool {
 	if strings.HasPrefix(r.UserAgent(), "git/") {
 		return false // nothing else sets its first request apart from that of curl
 	}
+	if isCall(r) {
+		return false
+	}
 
 	isBasic := func(challenge string) bool { return strings.HasPrefix(strings.ToLower(challenge), "basic") }
 	usesPassword := r.Header["Authorization"] != nil || slices.ContainsFunc(x.verdict.header.Values("WWW-Authenticate"), isBasic)
 	return !usesPassword || strings.Contains(r.Header.Get("Accept"), "text/html")
+}
+
+// isCall reports whether a request is one of gRPC or gRPC-Web. Their clients follow no redirect, and read 401 as UNAUTHENTICATED.
+func isCall(r *http.Request) bool {
+	return strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), "application/grpc")
 }
 
 // challenges returns WWW-Authenticate for a refused client. Servers such as oauth2-proxy take a password, but do not ask for it.

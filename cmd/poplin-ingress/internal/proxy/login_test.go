@@ -67,7 +67,7 @@ func TestLoginServerSeesWhatTheEndpointGets(t *testing.T) {
 	})
 
 	p := startProxy(t, parsedTable(t, services, rule{"a", "/oauth2", "login", nil},
-		toApp("a", "/", "auth-url: https://$host/oauth2/auth?group=staff&url=$request_uri",
+		toApp("a", "/", "auth-url: https://$host/oauth2/auth?group=staff&url=$request_uri", openPaths+"/",
 			"auth-snippet: # a comment\nproxy_set_header X-Site \"at $http_host\";")))
 
 	c := p.dial()
@@ -96,7 +96,7 @@ func TestVisitorCannotDescribeItsRequestToTheLoginServer(t *testing.T) {
 	questions := make(chan http.Header, 1)
 	services := usualServices(t)
 	services["login"] = startEndpoint(t, func(_ http.ResponseWriter, r *http.Request) { questions <- r.Header.Clone() })
-	p := startProxy(t, parsedTable(t, services, toApp("a", "/", withLogin)))
+	p := startProxy(t, parsedTable(t, services, toApp("a", "/", withLogin, openPaths+"/")))
 
 	for name := range loginHeaders {
 		p.ask("GET /admin", "a", name+": forged", strings.ReplaceAll(name, "-", "_")+": forged")
@@ -130,6 +130,18 @@ func TestOnlyBrowsersAreSentToTheSignInPage(t *testing.T) {
 	}
 }
 
+func TestGRPCGetsNoSignInPage(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, parsedTable(t, usualServices(t), toApp("", "/", withLogin, "auth-signin: https://login.test/")))
+
+	for _, kind := range []string{"application/grpc", "application/grpc+proto", "application/grpc-web-text"} {
+		for _, cookie := range []string{"a=b", "session=302"} { // with the second, the login server itself redirects
+			r := p.client("h2").do("POST", "/shop.Orders/List", nil, "Content-Type", kind, "Cookie", cookie)
+			equal(t, kind+" with "+cookie, r.StatusCode, http.StatusUnauthorized)
+		}
+	}
+}
+
 func TestLoginServersGetNoConflictingHeaders(t *testing.T) {
 	t.Parallel()
 	questions := make(chan http.Header, 1)
@@ -142,7 +154,7 @@ func TestLoginServersGetNoConflictingHeaders(t *testing.T) {
 		"/outpost.goauthentik.io/auth/nginx": "http://a/x,,/x",
 		"/verify":                            "http://a/x,/x,/x",
 	} {
-		p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://login"+path)))
+		p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://login"+path, openPaths+"/")))
 		p.ask("GET /x", "a", "X-Original-URL: forged", "X-Original-URI: forged")
 
 		got := receive(t, questions)

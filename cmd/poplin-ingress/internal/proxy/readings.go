@@ -223,6 +223,7 @@ func (r *route) isLike(other *route) bool {
 		r.StandIn = ""
 		r.Timeouts = ingress.Timeouts{}
 		r.Extras.ProxyRedirect = nil
+		r.Extras.Affinity = nil
 		return r
 	}
 	return r.Backend == other.Backend && reflect.DeepEqual(treatment(*r.Route), treatment(*other.Route))

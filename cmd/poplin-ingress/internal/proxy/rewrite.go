@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/router"
 )
 
 // passesRewrite sets the path and the query for the endpoint. If the endpoint must not get them, it answers and returns false.
@@ -30,6 +32,10 @@ func (x *exchange) passesRewrite() bool {
 // isDetour reports whether the endpoint could read an escaped path as one that another route keeps this client from sending.
 // requested is the decoded path from which it was made.
 func (x *exchange) isDetour(requested, forwarded string) bool {
+	if x.isClosed(forwarded) {
+		return true
+	}
+
 	guardsOf := x.state.routes.table.Guards(x.route.paths, x.host, requested)
 	if guardsOf == nil {
 		return false
@@ -47,6 +53,31 @@ func (x *exchange) isDetour(requested, forwarded string) bool {
 	return anyReading(forwarded, ofAnyPath, func(target string) bool {
 		budget -= len(target)
 		return (meetsPatterns && budget < 0) || slices.ContainsFunc(guardsOf(target), keepsOut)
+	})
+}
+
+// isClosed reports whether the endpoint could read an escaped path as one that the request's route closes to this client.
+func (x *exchange) isClosed(forwarded string) bool {
+	closures := x.route.closures
+	if len(closures) == 0 {
+		return false
+	}
+
+	meetsPatterns := slices.ContainsFunc(closures, (*router.Closure).HasPatterns)
+	budget := patternBudget
+
+	return anyReading(forwarded, ofAnyPath, func(target string) bool {
+		keepsOut := func(c *router.Closure) bool {
+			if !c.Has(target) {
+				return false
+			}
+
+			x.isGuarded = true
+			return len(c.Allow)+len(c.Deny) == 0 || !isInRanges(x.knownClient(), c.Allow, c.Deny)
+		}
+
+		budget -= len(target)
+		return (meetsPatterns && budget < 0) || slices.ContainsFunc(closures, keepsOut)
 	})
 }
 

@@ -21,6 +21,7 @@ type route struct {
 	watched *outage.Route // nil for the request to a login server
 	paths   *router.Route
 
+	closures        []*router.Closure
 	redirectPattern *regexp.Regexp // or nil
 }
 
@@ -29,13 +30,13 @@ func newRoute(listed *ingress.Route, old *route) *route {
 	r := &route{Route: listed}
 	if old != nil && reflect.DeepEqual(old.Route, listed) {
 		r.paths = old.paths
+		r.closures = old.closures
 		r.redirectPattern = old.redirectPattern
 		return r
 	}
 	r.compileProxyRedirect()
 
-	var err error
-	if r.paths, err = r.Compile(); err != nil { // a later release may accept more patterns
+	if err := r.compile(); err != nil { // a later release may accept more patterns
 		r.Route = new(*listed)
 		r.CloseAsUnknown()
 		r.Match = schema.MatchPrefix
@@ -45,12 +46,29 @@ func newRoute(listed *ingress.Route, old *route) *route {
 	return r
 }
 
+// compile sets the paths and the closures of the route.
+func (r *route) compile() (err error) {
+	if r.paths, err = r.Compile(); err != nil || r.Closed == nil {
+		return err
+	}
+
+	for _, listed := range r.Closed.Paths {
+		closure, err := router.CompileClosure(listed)
+		if err != nil {
+			return err
+		}
+		r.closures = append(r.closures, closure)
+	}
+	return nil
+}
+
 // admits reports whether the source ranges let a client in. The zero address is a client that is not known.
 func (r *route) admits(client netip.Addr) bool {
-	if len(r.Allow) == 0 && len(r.Deny) == 0 {
-		return true
-	}
-	return client.IsValid() && !contains(r.Deny, client) && (len(r.Allow) == 0 || contains(r.Allow, client))
+	return len(r.Allow)+len(r.Deny) == 0 || isInRanges(client, r.Allow, r.Deny)
+}
+
+func isInRanges(client netip.Addr, allow, deny []netip.Prefix) bool {
+	return client.IsValid() && !contains(deny, client) && (len(allow) == 0 || contains(allow, client))
 }
 
 func contains(ranges []netip.Prefix, address netip.Addr) bool {

@@ -83,8 +83,9 @@ func TestRefusalOfMoveIsNotCompressed(t *testing.T) {
 
 func TestMoveWritesToNoRestrictedPath(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, parsedTable(t, usualServices(t), toApp("a", "/"), toApp("a", "/admin", withLogin),
-		toApp("a", "/dav/(.*)", "rewrite-target: /$1"), toApp("b", "/", withPassword), toApp("b", "/drop"), toApp("c", "/pub"), rule{"d", "/pub", "other", nil}))
+	p := startProxy(t, parsedTable(t, usualServices(t), toApp("a", "/", openPaths+"/"), toApp("a", "/admin", withLogin),
+		toApp("a", "/dav/(.*)", "rewrite-target: /$1", openPaths+"/"), toApp("b", "/", withPassword), toApp("b", "/drop"),
+		toApp("c", "/pub", openPaths+"/pub"), rule{"d", "/pub", "other", nil}))
 
 	for _, c := range []struct {
 		host, path, destination string

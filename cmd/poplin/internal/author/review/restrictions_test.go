@@ -168,7 +168,8 @@ func TestNoTypoOpensAPathUnnoticed(t *testing.T) {
 func TestLossesOfRestrictions(t *testing.T) {
 	const cors = "nginx.ingress.kubernetes.io/enable-cors: 'true'"
 	another := func(pairs ...string) string { return "---\n" + edited(append(pairs, "name: admin", "name: other")...) }
-	asLabel := []string{"annotations", "labels", ranges, "poplin/source-ranges: 198.51.100.7"}
+	asLabel := []string{"annotations", "labels", ranges, "nginx.ingress.kubernetes.io/limit-rps: '5'"}
+	rangeAsLabel := []string{"annotations", "labels", ranges, "poplin/source-ranges: 198.51.100.7"}
 	private := []string{ranges, "kubernetes.io/ingress.class: private", "  ingressClassName: poplin\n", ""}
 	wildcard := edited("a.test", "'*.test'")
 
@@ -182,31 +183,36 @@ func TestLossesOfRestrictions(t *testing.T) {
 		before, after string
 		harmful, held bool
 	}{
-		"removed":                        {restricted, "", true, false},
-		"annotation removed":             {restricted, edited(ranges, cors), true, false},
-		"widened":                        {restricted, edited("/24", "/22"), true, false},
-		"deny list dropped":              {edited("poplin/source-ranges", "haproxy.org/deny-list"), edited(ranges, "a: b"), true, false},
-		"longer open path":               {restricted, restricted + another(ranges, "a: b", "/admin", "/admin/x"), true, false},
-		"exact open path":                {restricted, restricted + another(ranges, "a: b", "Prefix", "Exact"), true, false},
-		"host hides a wildcard":          {wildcard, wildcard + another(ranges, "a: b", "a.test", "b.test", "/admin", "/"), true, false},
-		"removed, typo elsewhere":        {restricted, another("a.test", "b.test", "/admin", "/x/*"), true, false},
-		"removed, old warning":           {edited("/admin", "/a*"), edited("/admin", "/a*", ranges, "a: b"), true, false},
-		"second name":                    {restricted, restricted + another(ranges, "a: b", "a.test", "b.test", "/admin", "/"), true, false},
-		"second name on purpose":         {restricted, restricted + another(ranges, intended, "a.test", "b.test", "/admin", "/"), false, false},
-		"second name that has run":       {restricted + www, restricted + www + another("a.test", "b.test"), false, false},
-		"second name with HTTPS":         {restricted + www, restricted + strings.Replace(www, "rules:", "tls: [{}]\n  rules:", 1), false, false},
-		"origin for a restricted site":   {restricted, edited(ranges, ranges+"\n    "+cors+"\n    "+origin), true, false},
-		"pattern of a second name grows": {restricted + pattern("/admin/(a)"), restricted + pattern("/admin/(a|z)"), true, false},
-		"renamed":                        {restricted, another(), false, false},
-		"invalid range repaired":         {edited("/24", "/244"), restricted, false, false},
-		"open route repaired":            {edited(ranges, "a: b", "80", "81"), edited(ranges, "a: b"), false, false},
-		"mistake that runs already":      {edited(asLabel...), edited(asLabel...) + another("/admin", "/x"), false, false},
-		"label":                          {restricted, edited(asLabel...), true, true},
-		"renamed with a typo":            {restricted, another("spec", "sepc"), true, true},
-		"second typo":                    {edited("annotations", "anotations"), edited("rules", "rule"), true, true},
-		"faulty copy remains":            {restricted + another(asLabel...), another(asLabel...), true, true},
-		"longer path with a label":       {restricted, restricted + another(append(asLabel, "/admin", "/admin/x")...), true, true},
-		"private class in the labels":    {edited(private...), edited(append(private, "annotations", "labels")...), true, true},
+		"removed":                          {restricted, "", true, false},
+		"annotation removed":               {restricted, edited(ranges, cors), true, false},
+		"widened":                          {restricted, edited("/24", "/22"), true, false},
+		"deny list dropped":                {edited("poplin/source-ranges", "haproxy.org/deny-list"), edited(ranges, "a: b"), true, false},
+		"longer open path":                 {restricted, restricted + another(ranges, "a: b", "/admin", "/admin/x"), true, false},
+		"exact open path":                  {restricted, restricted + another(ranges, "a: b", "Prefix", "Exact"), true, false},
+		"host hides a wildcard":            {wildcard, wildcard + another(ranges, "a: b", "a.test", "b.test", "/admin", "/"), true, false},
+		"removed, typo elsewhere":          {restricted, another("a.test", "b.test", "/admin", "/x/*"), true, false},
+		"removed, old warning":             {edited("/admin", "/a*"), edited("/admin", "/a*", ranges, "a: b"), true, false},
+		"second name":                      {restricted, restricted + another(ranges, "a: b", "a.test", "b.test", "/admin", "/"), true, false},
+		"second name on purpose":           {restricted, restricted + another(ranges, intended, "a.test", "b.test", "/admin", "/"), false, false},
+		"second name that has run":         {restricted + www, restricted + www + another("a.test", "b.test"), false, false},
+		"second name with HTTPS":           {restricted + www, restricted + strings.Replace(www, "rules:", "tls: [{}]\n  rules:", 1), false, false},
+		"origin for a restricted site":     {restricted, edited(ranges, ranges+"\n    "+cors+"\n    "+origin), true, false},
+		"pattern of a second name grows":   {restricted + pattern("/admin/(a)"), restricted + pattern("/admin/(a|z)"), true, false},
+		"renamed":                          {restricted, another(), false, false},
+		"invalid range repaired":           {edited("/24", "/244"), restricted, false, false},
+		"open route repaired":              {edited(ranges, "a: b", "80", "81"), edited(ranges, "a: b"), false, false},
+		"mistake that runs already":        {edited(asLabel...), edited(asLabel...) + another("/admin", "/x"), false, false},
+		"label":                            {restricted, edited(asLabel...), true, true},
+		"label that closes the route":      {restricted, edited(rangeAsLabel...), true, false},
+		"closed paths lose their guard":    {edited("a.test", "c.test") + www, www, true, false},
+		"closed paths opened on purpose":   {restricted + www, restricted + strings.Replace(www, "a: b", intended, 1), false, false},
+		"closed paths get their own guard": {restricted + www, restricted + www + another("a.test", "www.a.test"), false, false},
+		"guard of closed paths is refused": {restricted + www, edited(rangeAsLabel...) + www, true, true},
+		"renamed with a typo":              {restricted, another("spec", "sepc"), true, true},
+		"second typo":                      {edited("annotations", "anotations"), edited("rules", "rule"), true, true},
+		"faulty copy remains":              {restricted + another(asLabel...), another(asLabel...), true, true},
+		"longer path with a label":         {restricted, restricted + another(append(asLabel, "/admin", "/admin/x")...), true, true},
+		"private class in the labels":      {edited(private...), edited(append(private, "annotations", "labels")...), true, true},
 	} {
 		c, err := changeOf(test.before, test.after)
 		if err != nil {

@@ -23,6 +23,10 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 		APIVersion: api.APIVersion, Kind: "Plan", From: "release " + record.PreviousRelease, Revision: "this release",
 		Operations: []api.Operation{}, Errors: config.Unsafe, Notes: []string{closedRouting},
 	}
+	if slices.ContainsFunc(config.Routes, (*schema.Route).ClosesOpenLogin) {
+		p.Notes = append(p.Notes, closedLogins)
+	}
+
 	for _, find := range closedSince050 {
 		p.Consequences = append(p.Consequences, find(config)...)
 	}
@@ -33,9 +37,13 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 const closedRouting = "a node no longer routes for its neighbours at boot, from a bridged uplink to the networks of Docker and podman, " +
 	"or for IPv4 in an IPv6 cluster; `net.ipv4.ip_forward = 1` in its /etc/sysctl.d keeps that open"
 
+// closedLogins is only a note, because only a running proxy knows what its login servers answer.
+const closedLogins = "a route whose login server admits everybody is closed; `poplin status` of 0.5.0 has the problem route-login-open " +
+	"for it, with the line that keeps it open"
+
 // closedSince050 has a function for each thing that release 0.5.0 left open.
 var closedSince050 = []func(*schema.Config) []planner.Consequence{
-	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks,
+	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks, closedRoutes,
 }
 
 func harmful(format string, args ...any) planner.Consequence {
@@ -83,6 +91,26 @@ func closedServices(c *schema.Config) []planner.Consequence {
 		case len(s.ExternalIPs) > 0:
 			out = append(out, harmful("the external IPs of the Service %s (%s) admit only its source ranges; "+
 				"in a Service of their own, they stay open", s.Name, s.Place))
+		}
+	}
+	return out
+}
+
+func closedRoutes(c *schema.Config) []planner.Consequence {
+	var out []planner.Consequence
+	for _, r := range c.Routes {
+		switch {
+		case r.Precaution == "":
+		case r.Refusal != "":
+			out = append(out, harmful("%s (%s) is no longer served: %s", r.URL(), r.Place, r.Precaution))
+		default:
+			out = append(out, harmful("%s (%s) redirects to HTTPS: %s", r.URL(), r.Place, r.Precaution))
+		}
+	}
+
+	for _, b := range c.Bypasses {
+		if b.IsClosed {
+			out = append(out, harmful("%s (%s); %s", b, b.Route.Place, b.Remedy()))
 		}
 	}
 	return out

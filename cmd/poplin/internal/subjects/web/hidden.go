@@ -19,7 +19,8 @@ import (
 func testsClients(c *schema.Config, class *schema.IngressClass) bool {
 	return len(class.TrustedProxies) > 0 || slices.ContainsFunc(c.Routes, func(r *schema.Route) bool {
 		exempts := r.Options.RateLimit != nil && len(r.Options.RateLimit.Exempt) > 0
-		return r.Class == class.Name && (len(r.Allow)+len(r.Deny) > 0 || exempts)
+		borrowsRanges := slices.ContainsFunc(r.Closed, func(p schema.ClosedPaths) bool { return len(p.Allow)+len(p.Deny) > 0 })
+		return r.Class == class.Name && (len(r.Allow)+len(r.Deny) > 0 || exempts || borrowsRanges)
 	})
 }
 

@@ -48,7 +48,8 @@ func (p *Proxies) Problems(rounds.Snapshot) (out []record.Problem) {
 		}
 		if local.report.Fingerprint == "" {
 			for _, route := range local.table.Routes {
-				out = append(out, unreported("route "+route.Document, "route-unreachable", "route-failing", "route-closed")...)
+				out = append(out, unreported("route "+route.Document,
+					"route-unreachable", "route-failing", "route-closed", "route-login-open")...)
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -10,23 +9,31 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// BypassProblems reports the routes that reach a protected path of a backend without its restriction, once for each document.
+// BypassProblems reports the routes that lead to a protected path of a backend without its restriction. A document has at most
+// one problem for its closed paths, and one for those that stay open.
 func BypassProblems(snap rounds.Snapshot) (out []record.Problem) {
-	isReported := map[schema.Name]bool{}
+	type key struct {
+		document schema.Name
+		isClosed bool
+	}
+
+	isReported := map[key]bool{}
 	for _, b := range snap.Inputs.Revision.Config.Bypasses {
-		if b.IsIntended || isReported[b.Route.Document] {
+		if b.IsIntended || isReported[key{b.Route.Document, b.IsClosed}] {
 			continue
 		}
+		isReported[key{b.Route.Document, b.IsClosed}] = true
 
-		isReported[b.Route.Document] = true
-		out = append(out, record.Problem{
-			Code: "route-unprotected", Subject: "route " + b.Route.Document.String(), What: b.String(), Remedy: b.Remedy(),
-		})
+		problem := record.Problem{Code: "route-unprotected", Subject: "route " + b.Route.Document.String(), What: b.String(), Remedy: b.Remedy()}
+		if b.IsClosed {
+			problem.Code = "route-paths-closed"
+		}
+		out = append(out, problem)
 	}
 	return out
 }
 
-// OpenLoginProblems reports the login servers that admit anonymous visitors at a proxy of this node, once for each document.
+// OpenLoginProblems reports the routes that a proxy of this node closes because their login admits everybody, once for each document.
 func (p *Proxies) OpenLoginProblems(snap rounds.Snapshot) (out []record.Problem) {
 	isOpen := map[classRoute]bool{}
 	for _, local := range p.snapshot() {
@@ -42,19 +49,17 @@ func (p *Proxies) OpenLoginProblems(snap rounds.Snapshot) (out []record.Problem)
 
 	isReported := map[schema.Name]bool{}
 	for _, route := range snap.Inputs.Revision.Config.Routes {
-		login := route.Options.Login
-		path := cmp.Or(route.StandIn, route.Path, "/")
-		if login == nil || !isOpen[keyOf(route)] || route.IsOpenOnPurpose(path) || isReported[route.Document] {
+		if !route.ClosesOpenLogin() || !isOpen[keyOf(route)] || isReported[route.Document] {
 			continue
 		}
 
 		isReported[route.Document] = true
 		out = append(out, record.Problem{
 			Code: "route-login-open", Subject: "route " + route.Document.String(),
-			What: fmt.Sprintf("the login of %s admits everybody: %s answers an anonymous request with success",
-				route.URL(), ingress.BackendName(login.Server)),
-			Remedy: fmt.Sprintf("correct auth-url in Ingress %s (%s), or the rules of the login server; if that is intended, "+
-				"add the annotation %s: %q", route.Document, route.Place, schema.OpenPathsAnnotation, path),
+			What: fmt.Sprintf("the login of %s admits everybody, so the route answers 503: %s answers an anonymous request with success",
+				route.URL(), ingress.BackendName(route.Options.Login.Server)),
+			Remedy: fmt.Sprintf("correct auth-url in Ingress %s (%s), or the rules of the login server; %s",
+				route.Document, route.Place, route.HowToOpen(route.Root())),
 		})
 	}
 	return out

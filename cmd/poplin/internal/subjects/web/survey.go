@@ -202,6 +202,9 @@ func (s requestSums) addTo(described api.Route, route *schema.Route) api.Route {
 	if sum.loginIsOpen && route.Options.Login != nil {
 		described.Login += " that admits everybody"
 	}
+	if described.Failure == "" && sum.loginIsOpen && route.ClosesOpenLogin() {
+		described.Failure = "it is closed, because its login admits everybody"
+	}
 	if described.Failure == "" && sum.outage != "" {
 		described.Failure = sum.outage + " (seen on " + record.JoinNames(sum.failing) + ")"
 	}

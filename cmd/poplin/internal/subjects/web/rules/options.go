@@ -92,7 +92,7 @@ func compareOptions(c *contract.Comparison, was, now *schema.Route) {
 	}
 }
 
-// compareExtras describes the changes of CORS and of the backend's redirects.
+// compareExtras describes the changes of CORS, of affinity and of the backend's redirects.
 func compareExtras(c *contract.Comparison, was, now *schema.Route) {
 	name := routeText(now)
 
@@ -102,6 +102,16 @@ func compareExtras(c *contract.Comparison, was, now *schema.Route) {
 		c.Add(contract.HarmfulIf(opens), "%s allows requests from %s instead of %s", name, corsText(b), corsText(a))
 	} else if !reflect.DeepEqual(a, b) {
 		c.Add(contract.Topology, "%s has new settings for requests from %s", name, corsText(b))
+	}
+
+	switch a, b := was.Extras.Affinity, now.Extras.Affinity; {
+	case reflect.DeepEqual(a, b):
+	case b == nil:
+		c.Add(contract.Topology, "%s no longer keeps visitors at one endpoint", name)
+	case a == nil:
+		c.Add(contract.Topology, "%s keeps visitors at one endpoint, with the cookie %s", name, b.Name)
+	default:
+		c.Add(contract.Topology, "%s has new settings for its cookie %s", name, b.Name)
 	}
 
 	switch a, b := was.Extras.ProxyRedirect, now.Extras.ProxyRedirect; {

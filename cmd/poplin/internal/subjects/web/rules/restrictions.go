@@ -32,7 +32,7 @@ func checkRestrictions(before, after *schema.Config) string {
 			return fmt.Sprintf("it moves a site to the default class %s, and %s", to, mistake)
 		}
 	}
-	return ""
+	return checkClosedPaths(before, after)
 }
 
 // mistakeBehind describes the mistake that may have caused an opening, or returns "" if the opening looks deliberate.

@@ -50,24 +50,7 @@ func compareRestrictions(c *contract.Comparison, before, after *schema.Config) {
 		c.Add(contract.Outage, "%s %s", routeText(&o.Requests), admissionText(o.Was, o.Now))
 	}
 
-	// A bypass is not new if its host has reached the path before, by whichever route.
-	type way struct{ class, host, application, lacks string }
-	wayOf := func(b schema.RouteBypass) way { return way{b.Route.Class, b.Route.Host, b.Route.Application, b.Lacks} }
-
-	earlier := map[way][]schema.RouteBypass{}
-	for _, b := range before.Bypasses {
-		earlier[wayOf(b)] = append(earlier[wayOf(b)], b)
-	}
-
-	bypassing := map[string]bool{}
-	for _, b := range after.Bypasses {
-		bypassing[routeText(b.Route)] = true
-		if !slices.ContainsFunc(earlier[wayOf(b)], func(old schema.RouteBypass) bool { return old.HasPath(b.Path) }) {
-			c.Add(contract.HarmfulIf(!b.IsIntended), "%s%s", b, contract.Either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
-		}
-	}
-
-	compareApplications(c, before, after, bypassing)
+	compareApplications(c, before, after, compareBypasses(c, before, after))
 }
 
 // shorten replaces the consequences beyond maxRouteConsequences by one that counts them.
