@@ -20,7 +20,8 @@ type openLogin struct {
 	isOpen  bool
 	isKnown bool // the server has answered the last check
 	closes  bool // the route is closed while the login is open
-	// checked is when the last check has ended. It is zero if the login or its endpoints have changed since then.
+	// checked is the end of the last check that got an answer, or for which a visitor has waited. It is zero if the login or
+	// its endpoints have changed since then.
 	checked time.Time
 	changes int // of the login; a check is void if there was one while it ran
 
@@ -82,7 +83,7 @@ func (r *Route) HasOpenLogin(request *http.Request) bool {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(request.Context()), h.watcher.Limits.Probe)
 		defer cancel()
 
-		if r.checkLogin(ctx) {
+		if r.checkLogin(ctx, true) {
 			wake.Signal(h.watcher.suspected) // Run goes on with the checks, and the next report has the result
 		}
 	}
@@ -132,7 +133,7 @@ func (e *examination) watchLogin(ctx context.Context) {
 	for {
 		if r := e.route(); r.asksLoginServer() {
 			e.watcher.probing <- struct{}{}
-			hasChanged := r.checkLogin(ctx)
+			hasChanged := r.checkLogin(ctx, false)
 			<-e.watcher.probing
 
 			if hasChanged {
@@ -146,8 +147,8 @@ func (e *examination) watchLogin(ctx context.Context) {
 	}
 }
 
-// checkLogin finds out whether the login server admits everybody.
-func (r *Route) checkLogin(ctx context.Context) (hasChanged bool) {
+// checkLogin finds out whether the login server admits everybody. isAwaited says that a visitor waits for it.
+func (r *Route) checkLogin(ctx context.Context, isAwaited bool) (hasChanged bool) {
 	h := r.health
 	h.mu.Lock()
 	changes := h.openLogin.changes
@@ -168,9 +169,11 @@ func (r *Route) checkLogin(ctx context.Context) (hasChanged bool) {
 	}
 
 	wasOpen := check.isOpen
-	check.checked = time.Now()
 	if check.isKnown = v.Status != 0; check.isKnown {
 		check.isOpen = v.Status/100 == 2
+	}
+	if check.isKnown || isAwaited {
+		check.checked = time.Now()
 	}
 	return check.isOpen != wasOpen
 }

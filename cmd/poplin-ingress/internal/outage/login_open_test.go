@@ -81,14 +81,17 @@ func TestLoginThatAdmitsEverybody(t *testing.T) {
 
 func TestLoginThatAdmitsEverybodyClosesItsRoute(t *testing.T) {
 	t.Parallel()
-	var status, questions atomic.Int32
+	var status, questions, failures atomic.Int32
 	status.Store(http.StatusOK)
 
 	services := usualServices(t)
 	services["changing"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Cookie") != "session=ann" {
 			questions.Add(1)
-			w.WriteHeader(int(status.Load()))
+			code := int(status.Load())
+			if w.WriteHeader(code); code == http.StatusBadGateway {
+				failures.Add(1)
+			}
 		}
 	})
 	services["tenants"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
@@ -103,6 +106,16 @@ func TestLoginThatAdmitsEverybodyClosesItsRoute(t *testing.T) {
 	// Even the first visitor is kept out, before the watcher has had its turn.
 	fresh := startProxy(t, table, func(w *outage.Watcher) { w.Limits.Pause = time.Hour })
 	fresh.expectAnswers(map[string]string{"a/": "503", "b/": "b/", "public.d/": "public.d/"}, "Cookie: any=thing")
+
+	// So is the first one after a check that came before the server was up.
+	status.Store(http.StatusBadGateway)
+	early := startProxy(t, table, func(w *outage.Watcher) {
+		w.Limits.Pause = 5 * time.Millisecond
+		w.Limits.Calm = time.Hour
+	})
+	eventually(t, "the server is asked", func() bool { return failures.Load() > 0 })
+	status.Store(http.StatusOK)
+	early.expectAnswers(map[string]string{"a/": "503"})
 
 	p := startProxy(t, table, func(w *outage.Watcher) {
 		w.Limits.Pause = 5 * time.Millisecond

@@ -24,11 +24,12 @@ func BypassProblems(snap rounds.Snapshot) (out []record.Problem) {
 		}
 		isReported[key{b.Route.Document, b.IsClosed}] = true
 
-		problem := record.Problem{Code: "route-unprotected", Subject: "route " + b.Route.Document.String(), What: b.String(), Remedy: b.Remedy()}
+		subject := "route " + b.Route.Document.String()
 		if b.IsClosed {
-			problem.Code = "route-paths-closed"
+			out = append(out, record.Problem{Code: "route-paths-closed", Subject: subject, What: b.String(), Remedy: b.Remedy()})
+		} else {
+			out = append(out, record.Problem{Code: "route-unprotected", Subject: subject, What: b.String(), Remedy: b.Remedy()})
 		}
-		out = append(out, problem)
 	}
 	return out
 }
