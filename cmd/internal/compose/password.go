@@ -1,0 +1,71 @@
+package compose
+
+import (
+	"regexp"
+	"strings"
+)
+
+var (
+	wordStart = regexp.MustCompile(`([a-z])([A-Z])`)
+	separator = regexp.MustCompile(`[^a-z]+`)
+
+	// The next three expressions match a name in lower case, with one underscore between its words and without digits.
+
+	// passwordEnd matches the names that end with a word for a password, as in pgpassword or secret_key_base.
+	passwordEnd = regexp.MustCompile(`(password|passwd|passphrase|secret|token|(api|secret|access|master|auth|app|private)key|` +
+		`(db|admin|root|user|smtp|require)pass|(^|_)(pass|pwd?|psk|keys?|salt|pepper|credentials?|secrets|tokens))(_base)?$`)
+	// passwordInside matches the names that have such a word before others, as in db_password_prod.
+	passwordInside = regexp.MustCompile(`(^|_)(password|passwd|passphrase|secret|api_key)_`)
+	// setting matches the names that describe a password or a key, and do not hold one.
+	setting = regexp.MustCompile(`^(old)?pwd$|(^|_)(public|pub|publishable|site|cache|routing|partition|primary|foreign|sort|gpg)_keys?$|` +
+		`(^|_)proxy_pass$|^(next|expo|nuxt)_public_|_(files?|path|dir|directory|name|id|arn|url|uri|endpoint|host|type|mode|method|` +
+		`algorithm|algo|scheme|hashers?|encoder|encryption|policy|length|size|ttl|timeout|lifetime|expiry|expiration|age|header|field|` +
+		`attribute|prefix|provider|backend|store|driver|engine|command|cmd|regex|pattern|subject|template|enabled|required)$`)
+
+	// switchValue matches the values of a switch, and the small numbers of a limit.
+	switchValue = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|y|n|none|null|~|enabled?|disabled?|-?\d{1,3})$`)
+	// pathValue matches the path of a file. A key in base64 can also start with a slash, so an absolute path needs a known directory
+	// or an extension.
+	pathValue = regexp.MustCompile(`^(\.{1,2}/|~/|file:/|/(run|etc|var|opt|srv|usr|home|root|mnt|tmp|app|data|config|` +
+		`certs?|keys?|secrets?)/)\S*$|^[\w./$-]+\.(pem|key|crt|pub|json|txt|p12|pfx|jks)$`)
+
+	// embedded matches a password inside a value. Its group is the password.
+	embedded = []*regexp.Regexp{
+		regexp.MustCompile(`://[^\s:/@]*:([^\s/@]+)@`),                                // postgres://app:PASSWORD@db
+		regexp.MustCompile(`^[\w.$-]+:([^\s@]+)@(?:tcp|unix)\(`),                      // app:PASSWORD@tcp(db)/app
+		regexp.MustCompile(`(?i)(?:password|passwd|\bpwd|secret)=["']?([^\s;&"']+)`),  // Host=db;Password=PASSWORD
+		regexp.MustCompile(`(?i)[?&](?:\w*token|api_?key)=([^\s&]+)`),                 // https://host/?token=PASSWORD
+		regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----(?:\s|\\n)*([\w+/=]+)`), // a key in PEM
+	}
+)
+
+// IsPassword guesses whether a variable has a password, a token or a private key: by its name, or because its value is a URL or a
+// connection string with one. The value is the text before interpolation. What comes from another variable is no password, even
+// with a default, as in ${DB_PASSWORD:-changeme}.
+func IsPassword(name, value string) bool {
+	value = strings.TrimSpace(MaskVariables(value))
+
+	for _, form := range embedded {
+		for _, match := range form.FindAllStringSubmatch(value, -1) {
+			if isLiteral(match[1]) {
+				return true
+			}
+		}
+	}
+
+	words := strings.ToLower(wordStart.ReplaceAllString(name, "${1}_$2"))
+	words = strings.Trim(separator.ReplaceAllString(words, "_"), "_")
+
+	switch {
+	case setting.MatchString(words) || !isLiteral(value):
+		return false
+	case passwordEnd.MatchString(words):
+		return true
+	}
+	return passwordInside.MatchString(words) && strings.Trim(value, "0123456789") != ""
+}
+
+// isLiteral reports whether a text, in which a $ stands for each variable, can be a password itself.
+func isLiteral(text string) bool {
+	return strings.Trim(text, "$:-_ ") != "" && !switchValue.MatchString(text) && !pathValue.MatchString(text)
+}
