@@ -60,6 +60,10 @@ func readConfig(dir string) (*config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", sops.ConfigFile, err)
 	}
+
+	for _, r := range lists.Filter(c.rules, (*rule).isManaged) {
+		r.split()
+	}
 	return c, nil
 }
 

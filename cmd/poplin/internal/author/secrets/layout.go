@@ -2,21 +2,32 @@ package secrets
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // content returns the file to write. It differs from the source only in the rules of this package, if that is possible: the
 // encoder would drop the user's empty lines, and wrap the others anew.
 func (c *config) content() ([]byte, error) {
+	stored := &config{source: c.source}
 	encoded, err := encode(c.document)
-	if err != nil {
+	if err := cmp.Or(err, stored.parse(encoded)); err != nil {
 		return nil, err
 	}
 
-	spliced := c.splice()
+	for _, r := range lists.Filter(stored.rules, (*rule).isManaged) {
+		r.join()
+	}
+	if encoded, err = encode(stored.document); err != nil {
+		return nil, err
+	}
+
+	spliced := stored.splice()
 	if check := new(config); check.parse(spliced) == nil {
 		if again, _ := encode(check.document); bytes.Equal(again, encoded) {
 			return spliced, nil

@@ -18,7 +18,12 @@ const (
 	mark       = "# poplin: "
 	isKept     = "kept by `poplin secrets`"
 	isRepeated = "from your rule below"
+	isJoined   = "written from " + listField
 )
+
+// listField has the keys of a rule of this package, one in each line, so that each can have a mark. sops skips the field, and reads
+// the same keys from age as one text: release 3.10 fails for the whole file if age is a list. In memory, the list is in age.
+const listField = "recipients"
 
 // rule is an entry of creation_rules.
 type rule struct {
@@ -137,6 +142,46 @@ func field(mapping *yaml.Node, name string) *yaml.Node {
 	return lookUp(mapping, name)
 }
 
+// removeField takes a value out of a map.
+func removeField(mapping *yaml.Node, name string) {
+	for i := 0; i < len(mapping.Content); i += 2 {
+		if mapping.Content[i].Value == name {
+			mapping.Content = slices.Delete(mapping.Content, i, i+2)
+			return
+		}
+	}
+}
+
+// join gives a rule of this package the form that it has in the file.
+func (r *rule) join() {
+	list := *lookUp(r.node, "age")
+	if list.Kind == yaml.SequenceNode && len(list.Content) > 0 {
+		joined := marked(strings.Join(r.Age, ",\n"), isJoined)
+		joined.Style = yaml.LiteralStyle // other styles would break a line in the middle of an SSH key
+
+		*field(r.node, "age") = *joined
+		*field(r.node, listField) = list
+	}
+}
+
+// split is the reverse of join. Release 0.5.0 writes a list in age, and leaves the user's own lines in listField.
+func (r *rule) split() {
+	list := lookUp(r.node, listField)
+	if list.Kind != yaml.SequenceNode {
+		return
+	}
+
+	switch age := field(r.node, "age"); {
+	case age.Kind == yaml.SequenceNode:
+		age.Content = append(age.Content, list.Content...)
+	case isMarked(age) || age.ShortTag() == "!!null":
+		*age = *list
+	default: // fill reports the user's own text
+		return
+	}
+	removeField(r.node, listField)
+}
+
 // removeMarked takes the keys of this package out of its rule, and reports whether anything of the user is left.
 func removeMarked(own *yaml.Node) bool {
 	var kept []*yaml.Node
@@ -169,7 +214,7 @@ func fill(own *yaml.Node, s scope, ours []recipient) error {
 		*age = yaml.Node{Kind: yaml.SequenceNode}
 	}
 	if age.Kind != yaml.SequenceNode || len(byHand.KeyGroups) > 0 {
-		return fmt.Errorf("the rule %s must have a list in age, and no key_groups", s.pattern)
+		return fmt.Errorf("the rule %s must have your own keys as a list in %s, and no key_groups", s.pattern, listField)
 	}
 
 	repeated, err := repeatKeys(own, s.base)
