@@ -16,8 +16,29 @@ type Project struct {
 	Jobs []string
 	// Decrypt says that hosts decrypt the files of sops that have .sops in their names.
 	Decrypt bool
+	Secrets ProjectSecrets
 	// Nodes are the sorted names of the nodes that nodeName or nodeSelector choose.
 	Nodes []string
+}
+
+// The annotations of a Project about its passwords. Each is a list, separated by commas.
+const (
+	PublicAnnotation        = "secrets.poplin/public"
+	HostFilesAnnotation     = "secrets.poplin/host-files"
+	KeepEncryptedAnnotation = "secrets.poplin/keep-encrypted"
+)
+
+// ProjectSecrets is what a Project says about its passwords. It decides whether the project is refused, and changes no container.
+// Its paths are clean, and relative to the Project's Path.
+type ProjectSecrets struct {
+	// Public are the variables whose values are no secret.
+	Public []string `json:"public,omitempty"`
+	// HostFiles are the files that are kept out of git, and that each host must have.
+	HostFiles []string `json:"hostFiles,omitempty"`
+	// KeepEncrypted are the files that may reach containers encrypted.
+	KeepEncrypted []string `json:"keepEncrypted,omitempty"`
+	// DecryptsNothing says that the document has `decrypt: false`, and does not merely lack the field.
+	DecryptsNothing bool `json:"decryptsNothing,omitempty"`
 }
 
 // NameOnHost returns the name of the project in Docker, and of its directory. Its data belongs to this name.

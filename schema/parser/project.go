@@ -1,6 +1,7 @@
 package parser
 
 import (
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 var projectKind = documentKind{
@@ -48,6 +50,7 @@ func (c *conversion) project(spec *syntax.Node) *projectDraft {
 		Pods:        c.composeWords("/spec/pods", spec.Texts("pods")),
 		Jobs:        c.composeWords("/spec/jobs", spec.Texts("jobs")),
 		Decrypt:     spec.Bool("decrypt", false),
+		Secrets:     c.projectSecrets(spec),
 	}
 
 	for i, file := range spec.Texts("files") {
@@ -71,6 +74,29 @@ func (c *conversion) project(spec *syntax.Node) *projectDraft {
 	}
 
 	return draft
+}
+
+// projectSecrets refuses nothing, because a node of release 0.5.0 accepts any text in these annotations.
+func (c *conversion) projectSecrets(spec *syntax.Node) schema.ProjectSecrets {
+	annotations := c.root.Get("metadata").Strings("annotations")
+	known := []string{schema.PublicAnnotation, schema.HostFilesAnnotation, schema.KeepEncryptedAnnotation}
+
+	for _, key := range lists.Without(slices.Sorted(maps.Keys(annotations)), known) {
+		if strings.HasPrefix(key, "secrets.poplin/") || strings.HasPrefix(key, "secret.poplin/") {
+			c.warn(syntax.Pointer("/metadata/annotations").Field(key), "unknown annotation %q%s", key, DidYouMean(key, known))
+		}
+	}
+
+	list := func(key string) []string {
+		entries := strings.FieldsFunc(annotations[key], func(r rune) bool { return r == ',' || r == '\n' })
+		return lists.Filter(lists.Map(entries, strings.TrimSpace), func(entry string) bool { return entry != "" })
+	}
+	return schema.ProjectSecrets{
+		Public:          list(schema.PublicAnnotation),
+		HostFiles:       lists.Map(list(schema.HostFilesAnnotation), path.Clean),
+		KeepEncrypted:   lists.Map(list(schema.KeepEncryptedAnnotation), path.Clean),
+		DecryptsNothing: !spec.Bool("decrypt", true),
+	}
 }
 
 // pathBelow cleans a path, and refuses it unless it stays below a directory, which messages call parent.

@@ -22,21 +22,43 @@ const blanks = `[ \t\x{a0}]*`
 // doubleQuoted resolves the escape sequences of the specification. It keeps a dollar sign escaped for the interpolation.
 var doubleQuoted = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, "$$", `\n`, "\n", `\r`, "\r", `\t`, "\t")
 
+// singleQuoted escapes each dollar sign, because nothing in single quotes is interpolated.
+var singleQuoted = strings.NewReplacer(`\'`, "'", "$", "$$")
+
 // with returns the variables together with those of some env files. A later assignment overrides an earlier one, but never v.
 // It skips invalid lines, which compose reports.
 func (v *Variables) with(contents ...[]byte) *Variables {
 	all := &Variables{values: maps.Clone(v.values), tree: v.tree, readCommitted: v.readCommitted}
 
 	for _, content := range contents {
-		for rest := text.TrimMark(string(content)); rest != ""; {
-			match := envStatement.FindStringSubmatch(rest)
-			rest = rest[len(match[0]):]
-
-			name := match[1]
-			value := all.envValue(match[2], match[3], match[4])
-			if _, isSet := v.values[name]; !isSet && name != "" {
-				all.values[name] = value
+		for _, a := range Assignments(content) {
+			value := all.expand(a.Value, &all.usage)
+			if _, isSet := v.values[a.Name]; !isSet {
+				all.values[a.Name] = value
 			}
+		}
+	}
+	return all
+}
+
+// Assignment is a variable with its value before interpolation, in which $$ stands for a dollar sign.
+type Assignment struct {
+	// Line is the first line. EndLine is the last one, and is set only for an env file.
+	Line, EndLine int
+	Name, Value   string
+}
+
+// Assignments returns those of an env file. It skips invalid lines.
+func Assignments(content []byte) (all []Assignment) {
+	line := 1
+	for rest := text.TrimMark(string(content)); rest != ""; {
+		match := envStatement.FindStringSubmatch(rest)
+		rest = rest[len(match[0]):]
+		line += strings.Count(match[0], "\n")
+
+		if match[1] != "" {
+			start := line - strings.Count(match[2]+match[3], "\n")
+			all = append(all, Assignment{Line: start, EndLine: line, Name: match[1], Value: envValue(match[2], match[3], match[4])})
 		}
 	}
 	return all
@@ -51,16 +73,16 @@ func HaveSameVariables(a, b []byte) bool {
 }
 
 // envValue returns the value of an assignment, which has one of three forms.
-func (v *Variables) envValue(inSingleQuotes, inDoubleQuotes, unquoted string) string {
+func envValue(inSingleQuotes, inDoubleQuotes, unquoted string) string {
 	switch {
 	case inSingleQuotes != "":
-		return strings.ReplaceAll(inSingleQuotes, `\'`, "'")
+		return singleQuoted.Replace(inSingleQuotes)
 	case inDoubleQuotes != "":
-		return v.expand(doubleQuoted.Replace(inDoubleQuotes), &v.usage)
+		return doubleQuoted.Replace(inDoubleQuotes)
 	}
 
 	unquoted, _, _ = strings.Cut(unquoted, " #")
-	return v.expand(strings.TrimSpace(unquoted), &v.usage)
+	return strings.TrimSpace(unquoted)
 }
 
 // withFiles is like with, for files of the tree or with absolute paths. Unknown variables, which are nil, stay unknown.

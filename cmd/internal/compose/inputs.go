@@ -6,6 +6,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Inputs are the files that compose may read for a project. Their paths are absolute, or relative to the project's tree.
@@ -14,6 +16,9 @@ type Inputs struct {
 	Files []string
 	// EnvFiles need not exist.
 	EnvFiles []string
+	// Mounts are the relative sources of bind mounts, and the files of configs and secrets. Secrets has the latter by their names.
+	Mounts  []string
+	Secrets map[string]string
 	// Name is the name that the compose files give the project, or "".
 	Name string
 
@@ -28,10 +33,19 @@ var envFields = []string{"env_file", "label_file"}
 // FindInputs follows the references of compose files. dotEnv is the content of the project's .env, since paths can have variables.
 // It skips what it cannot read, which compose then reports.
 func FindInputs(tree fs.FS, files []string, dotEnv []byte) *Inputs {
-	in := &Inputs{given: files, variables: NewVariables(tree, dotEnv)}
+	return findInputs(files, NewVariables(tree, dotEnv))
+}
+
+// FindCommittedInputs is like FindInputs, with CommittedVariables.
+func FindCommittedInputs(readFile func(name string) ([]byte, error), files []string, dotEnv []byte) *Inputs {
+	return findInputs(files, CommittedVariables(readFile, dotEnv))
+}
+
+func findInputs(files []string, variables *Variables) *Inputs {
+	in := &Inputs{given: files, variables: variables, Secrets: map[string]string{}}
 	in.Name = in.Expand("$COMPOSE_PROJECT_NAME")
 
-	model := in.read()
+	model := in.Model()
 	in.defaults = model.usage().defaults
 
 	for _, f := range model.Files {
@@ -41,6 +55,16 @@ func FindInputs(tree fs.FS, files []string, dotEnv []byte) *Inputs {
 		for _, document := range f.Documents {
 			in.Name = cmp.Or(in.Name, document.Field("name").Text())
 			in.addEnvFiles(document)
+			in.addSecretFiles(document)
+		}
+	}
+
+	for _, service := range model.Services {
+		for _, volume := range service["volumes"] {
+			source := volume.ShortOrField("source")
+			if name, _, _ := strings.Cut(source.Text(), ":"); strings.HasPrefix(name, ".") {
+				in.Mounts = append(in.Mounts, path.Join(source.Dir, name))
+			}
 		}
 	}
 
@@ -49,10 +73,8 @@ func FindInputs(tree fs.FS, files []string, dotEnv []byte) *Inputs {
 	return in
 }
 
-func (in *Inputs) read() *Model {
-	readFile := func(name string) ([]byte, error) { return readRegular(in.variables.tree, name) }
-	return Read(readFile, in.given, in.variables)
-}
+// Model reads the compose files.
+func (in *Inputs) Model() *Model { return Read(in.variables.readEnvFile, in.given, in.variables) }
 
 // addEnvFiles errs on the side of too many files: it looks below all keys, also unknown ones, and beside the compose file as well.
 func (in *Inputs) addEnvFiles(document Value) {
@@ -67,6 +89,27 @@ func (in *Inputs) addEnvFiles(document Value) {
 			}
 		}
 	}
+}
+
+func (in *Inputs) addSecretFiles(document Value) {
+	for _, section := range []string{"configs", "secrets"} {
+		for name, entry := range document.Field(section).Fields() {
+			file := entry.Field("file")
+			if file.Text() == "" {
+				continue
+			}
+
+			in.Mounts = append(in.Mounts, file.path())
+			if section == "secrets" {
+				in.Secrets[name] = file.path()
+			}
+		}
+	}
+}
+
+// Defaults returns the variables that get their defaults, because the project's .env lacks them.
+func (in *Inputs) Defaults() []string {
+	return sortedSet(lists.Map(in.defaults, func(s substitution) string { return s.name }))
 }
 
 // Expand interpolates a text with the project's .env.

@@ -19,7 +19,7 @@ func (in *Inputs) Unset(warnings string) (names []string, inEnvFile bool) {
 		return nil, false
 	}
 
-	model := in.read() // the tree has got the env files of the host since FindInputs
+	model := in.Model() // the tree has got the env files of the host since FindInputs
 	files := model.usage()
 	envFiles := model.envUsage()
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -106,6 +107,26 @@ func (v Value) Elements() []Value {
 		elements = append(elements, v.value(node))
 	}
 	return elements
+}
+
+// InlineAssignments returns the variables that the services of a document set in environment and in the args of builds, by line.
+func InlineAssignments(document Value) (all []Assignment) {
+	for _, service := range document.Field("services").Fields() {
+		for _, section := range []Value{service.Field("environment"), service.Field("build").Field("args")} {
+			for name, v := range section.Fields() {
+				all = append(all, Assignment{Line: v.Node.Line, Name: name, Value: v.Node.Value})
+			}
+
+			for _, v := range section.Elements() {
+				if name, value, hasValue := strings.Cut(v.Node.Value, "="); hasValue {
+					all = append(all, Assignment{Line: v.Node.Line, Name: name, Value: value})
+				}
+			}
+		}
+	}
+
+	slices.SortFunc(all, func(a, b Assignment) int { return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Name, b.Name)) })
+	return all
 }
 
 // IsRelative is false for a URL, a path of the host, and one that starts with a variable of the host.

@@ -48,6 +48,9 @@ type Feed struct {
 	Searches map[schema.Name]Search `json:"searches,omitempty"`
 	// SkipExport has the annotation places.SkipExport of all Projects, by their compose names. A change of it deploys nothing.
 	SkipExport map[string]places.List `json:"skipExport,omitempty"`
+	// Secrets has what the Projects say about their passwords, by their compose names. It is no part of Status.Digest, which must be
+	// the same on hosts whose release does not read it.
+	Secrets map[string]schema.ProjectSecrets `json:"secrets,omitempty"`
 	// Turns has the Status.Digest that each project may deploy now.
 	Turns map[schema.Name]string `json:"turns,omitempty"`
 	// Obstacle says why a container that stops now may not start again, or is "". The program stops none meanwhile.

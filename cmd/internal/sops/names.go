@@ -40,6 +40,9 @@ func IsEnvFile(name string) bool { return path.Ext(name) == ".env" }
 // composeOverride matches the files that compose adds to its default one.
 var composeOverride = regexp.MustCompile(`^(docker-)?compose\.override\.ya?ml$`)
 
+// otherFormats are the endings for which sops uses a format that Parse does not read.
+var otherFormats = []string{".yaml", ".yml", ".json", ".ini"}
+
 // CheckName returns a deploy.Error if a host cannot use an encrypted file for its name. all has the files of its project.
 func CheckName(name string, all []string) error {
 	plain := PlainName(name)
@@ -55,7 +58,7 @@ func CheckName(name string, all []string) error {
 		}
 	case composeOverride.MatchString(plain):
 		return deploy.Error{What: "compose files cannot be encrypted", Remedy: "put its passwords into .sops.env, and use them as ${NAME}"}
-	case slices.Contains([]string{".yaml", ".yml", ".json", ".ini"}, path.Ext(name)):
+	case slices.Contains(otherFormats, path.Ext(name)):
 		return deploy.Error{
 			What:   "hosts do not read the format that sops uses for the ending " + path.Ext(name),
 			Remedy: "encrypt it again under the name " + path.Base(EncryptedName(plain)),

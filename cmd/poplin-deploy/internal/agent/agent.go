@@ -183,14 +183,14 @@ func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {
 	}
 	a.failure = deploy.Error{}
 
-	settings := deploy.Feed{Documents: feed.Documents, Projects: feed.Projects, Network: feed.Network, DNS: feed.DNS}
+	settings := deploy.Feed{Documents: feed.Documents, Projects: feed.Projects, Secrets: feed.Secrets, Network: feed.Network, DNS: feed.DNS}
 	if feed.Documents != commit.Documents || (commit == a.commit && reflect.DeepEqual(settings, a.settings)) {
 		return
 	}
 
 	goals := map[string]goal{}
 	for _, spec := range feed.Projects {
-		target := &project.Target{Project: spec, Network: feed.Network}
+		target := &project.Target{Project: spec, Secrets: feed.Secrets[spec.ComposeName], Network: feed.Network}
 		if len(spec.Pods) > 0 {
 			target.DNS = feed.DNS
 		}
@@ -228,6 +228,8 @@ func (a *Agent) assign(ctx context.Context, goals map[string]goal) {
 
 		if g.digest != w.goal.digest {
 			w.request = w.requestFor(g)
+			w.setGoal(g)
+		} else if g.target != nil && !reflect.DeepEqual(g.target.Secrets, w.goal.target.Secrets) { // this may end a refusal
 			w.setGoal(g)
 		}
 	}

@@ -153,7 +153,7 @@ func (h *host) Watch(context.Context) project.Condition {
 
 func (h *host) Prepare(ctx context.Context, t *project.Target, r project.Request, _ func(string) error) (*project.Plan, error) {
 	h.locked(func() { h.request = r })
-	if h.step(ctx, "prepare", t) == "typo" {
+	if h.step(ctx, "prepare", t) == "typo" || len(t.Secrets.HostFiles) > 0 {
 		return nil, errors.New("no image")
 	}
 	return &project.Plan{Target: t, HasEmptyMount: t.Files["full"].ID == ""}, ctx.Err()

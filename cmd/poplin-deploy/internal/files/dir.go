@@ -28,6 +28,8 @@ type Dir struct {
 	Replaceable map[string][]byte
 	// Decrypted has the content of the private entries; see SavePrivate. It is "" if the project decrypts nothing.
 	Decrypted string
+	// HostFiles stay when git no longer has them.
+	HostFiles []string
 }
 
 // inventory is the content of Dir.Inventory.

@@ -30,7 +30,7 @@ func SavePrivate(dir string, content []byte) (Entry, error) {
 // leaves reports whether a file that git no longer has stays, and belongs to the host from then on. A decrypted env file may be one
 // that the host had before, and without it a service could fall back to its default password.
 func (d Dir) leaves(name string, written Entry) bool {
-	return written.IsPrivate() && (d.Decrypted == "" || sops.IsEnvFile(name))
+	return slices.Contains(d.HostFiles, name) || (written.IsPrivate() && (d.Decrypted == "" || sops.IsEnvFile(name)))
 }
 
 // copyPrivate writes the content of a private entry.

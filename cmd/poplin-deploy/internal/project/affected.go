@@ -104,5 +104,5 @@ func (t *turn) updateFiles(ctx context.Context) error {
 	if err := t.forgetOpenMode(); err != nil {
 		return err
 	}
-	return t.dir().Update(t.sourceDir(target), target.Files)
+	return t.dirFor(target).Update(t.sourceDir(target), target.Files)
 }

@@ -47,6 +47,7 @@ type fake struct {
 	committed, links map[string]string
 	configStderr     string
 	decrypts         bool
+	passwords        schema.ProjectSecrets
 	leaveBehind      places.List
 	target           *Target // of the last preparation
 	dns              []netip.Addr
@@ -118,6 +119,7 @@ func (f *fake) commit(services string) (*Target, func(dir string) error) {
 		target.Files[name] = files.Entry{ID: id, Mode: fs.ModeSymlink}
 	}
 	target.Project.Decrypt = f.decrypts
+	target.Secrets = f.passwords
 	target.Project.LeaveBehind = f.leaveBehind
 	f.target = target
 	if strings.Contains(text, "web: {image") {

@@ -23,6 +23,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // The labels of the containers that the deployer has made.
@@ -91,6 +92,8 @@ type Target struct {
 	// Network and DNS are those of the deploy.Feed. DNS is set only for a project with pods.
 	Network string       `json:"network,omitempty"`
 	DNS     []netip.Addr `json:"dns,omitempty"`
+	// Secrets is neither saved nor in the digest. Only Prepare and Begin use it.
+	Secrets schema.ProjectSecrets `json:"-"`
 }
 
 // Digest returns the deploy.Status.Digest. Other hosts see it, so it covers no decrypted file.

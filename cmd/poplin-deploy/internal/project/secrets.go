@@ -43,6 +43,7 @@ func (t *Target) asCommitted() *Target {
 // dirFor returns the directory of the project for an update to a target.
 func (p *Project) dirFor(t *Target) files.Dir {
 	dir := p.dir()
+	dir.HostFiles = t.Secrets.HostFiles
 	if t.Project.Decrypt {
 		dir.Decrypted = p.path(decryptedDir)
 	}
@@ -150,36 +151,4 @@ func (p *preparation) editCommand(name string) string {
 		}
 	}
 	return ""
-}
-
-// checkEnvFilesArePlain refuses to give containers encrypted text in place of their passwords.
-func (p *preparation) checkEnvFilesArePlain() error {
-	if !p.spec.Decrypt {
-		return nil
-	}
-
-	for _, name := range lists.Filter(p.inputs.EnvFiles, p.isCommitted) {
-		if content, _ := sops.ReadFile(p.workDir(), name); sops.IsEncryptedEnv(content) {
-			return deploy.Error{
-				What:   path.Join(p.spec.Path, name) + " is encrypted, but hosts decrypt only files with .sops in their names",
-				Remedy: "rename it to " + path.Base(sops.EncryptedName(name)),
-			}
-		}
-	}
-	return nil
-}
-
-// checkEncryptedMounts refuses the mount of an encrypted file, in whose place Docker would make a directory.
-func (p *preparation) checkEncryptedMounts() error {
-	for service, s := range p.services() {
-		for _, mounted := range p.mountedPaths(s) {
-			if name, _ := below(p.dir().Path, mounted); p.target.Encrypted[name].ID != "" {
-				return deploy.Error{
-					What:   fmt.Sprintf("service %s mounts %s, which hosts have only in its decrypted form", service, name),
-					Remedy: "name " + sops.PlainName(name) + " in the compose file",
-				}
-			}
-		}
-	}
-	return nil
 }

@@ -241,6 +241,7 @@ func TestDirectoryStaysClosedForFilesThatWereDecrypted(t *testing.T) {
 		f.commitEncrypted("key.sops.pem", "first.sops.pem")
 		f.deploy(withSecrets, "")
 		f.decrypts = false
+		f.passwords.DecryptsNothing = true
 		f.deploy(withSecrets, "")
 
 		f.commitEncrypted(".sops.env", "first.sops.env")
@@ -261,6 +262,7 @@ func TestDecryptedFilesStayWithoutTheField(t *testing.T) {
 		}
 
 		f.decrypts = false
+		f.passwords.DecryptsNothing = true
 		f.deploy(withoutMounts, "")
 		f.wantEvents()
 		f.wantMode(".env", firstEnv, 0o600)

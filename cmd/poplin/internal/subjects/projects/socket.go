@@ -98,7 +98,10 @@ func (p *Projects) feed() deploy.Feed {
 	for _, pod := range confirmed.Config.PodsOn(p.o.Node) {
 		f.HostPorts = append(f.HostPorts, pod.HostPorts...)
 	}
+
+	f.Secrets = map[string]schema.ProjectSecrets{}
 	for _, d := range p.selected(confirmed.Config) {
+		f.Secrets[d.NameOnHost()] = d.Secrets
 		f.Projects = append(f.Projects, deploy.Project{
 			Name: d.Meta.Name, ComposeName: d.NameOnHost(), Named: d.ComposeName != "",
 			Path: d.Path, Files: d.Files, Profiles: d.Profiles, Pods: d.Pods, Jobs: d.Jobs, Decrypt: d.Decrypt,
