@@ -56,7 +56,7 @@ func TestValidateEncryptedFiles(t *testing.T) {
 		{"echo '[' >../../.sops.yaml", 3, "warning: the recipients .* not compared: .sops.yaml"},
 		{"echo NEW=hunter2 >>.sops.env", 3, `error: .*the value of "NEW" in line \d+ is not encrypted`},
 		{"echo A=hunter2 >.sops.env", 3, "error: .*it is not encrypted"},
-		{use("regex.sops.env"), 3, `warning: the value of "B" is not encrypted`},
+		{use("regex.sops.env"), 3, `error: the value of "B" is not encrypted`},
 		{"echo sops_pgp__list_0__map_enc=a >>.sops.env", 3, "warning: PGP or a key service can read"},
 		{"touch .sops.yaml", 3, "warning: below this file, sops does not use"},
 		{"echo A=hunter2 >.env", 3, "error: .*git also has .env"},

@@ -44,6 +44,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 		for _, d := range append(compose.CheckProjects(ctx, next, projects, work), secrets.Check(next.Resolved, config, work)...) {
 			p.Notes = append(p.Notes, noteOf(d, "a project"))
 		}
+		p.Errors = slices.Concat(p.Errors, secrets.CheckDelivery(next.Resolved, projects, work))
 		findings = compose.CheckData(projects, work.ReadFile)
 	}
 
@@ -68,6 +69,15 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	if former.Base != nil && p.HeldBack == "" && p.Rollout == "" {
 		p.Rollout = "at once"
 	}
+}
+
+// UndeliveredPasswords returns the errors of secrets.CheckDelivery, for a plan that compares no files.
+func UndeliveredPasswords(ctx context.Context, tree source.Tree) schema.Diagnostics {
+	projects := compose.ProjectsOf(tree.Files)
+	if len(projects) == 0 || tree.Resolved == "" {
+		return nil
+	}
+	return secrets.CheckDelivery(tree.Resolved, projects, clone.OpenWorkTree(ctx, tree.Resolved))
 }
 
 // noteOf returns a diagnostic as a note. refused is what hosts refuse if it is an error.

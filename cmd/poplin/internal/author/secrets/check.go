@@ -43,7 +43,6 @@ func Check(dir string, documents *schema.Config, work *clone.WorkTree) schema.Di
 		} else if f.err != nil {
 			c.add(schema.Error, f, 0, "%v", f.err)
 		} else {
-			c.checkValues(f)
 			c.checkNodes(f)
 			c.checkOthers(f)
 		}
@@ -88,23 +87,6 @@ func (c *checker) readRules() error {
 	maps.Copy(c.titles, current.titles())
 	c.wanted, err = current.rewrite(c.scopes(current), c.recipients)
 	return err
-}
-
-// checkValues finds the values that the settings of sops have left plain.
-func (c *checker) checkValues(f *file) {
-	for _, e := range f.parsed.Entries {
-		if e.IsComment || e.Sealed != nil || e.Text == "" {
-			continue
-		}
-
-		if strings.HasSuffix(e.Name, "_unencrypted") {
-			c.add(schema.Warning, f, e.Line, "the value of %.60q is not encrypted, because of its name; rename it if it is secret", e.Name)
-			c.found[len(c.found)-1].Advisory = true
-		} else {
-			c.add(schema.Warning, f, e.Line, "the value of %.60q is not encrypted, because of a setting such as encrypted_regex; "+
-				"decrypt the file, %s, and encrypt it again", e.Name, runUpdate)
-		}
-	}
 }
 
 func (c *checker) checkNodes(f *file) {

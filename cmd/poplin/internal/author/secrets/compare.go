@@ -70,8 +70,10 @@ func parseOrEmpty(name string, content []byte) (*sops.File, error) {
 // valuesOf returns the texts of each variable, a line for each time that it is set.
 func valuesOf(f *sops.File) map[string]string {
 	values := map[string]string{}
-	for _, e := range lists.Filter(f.Entries, func(e sops.Entry) bool { return !e.IsComment }) {
-		values[e.Name] += e.Text + "\n"
+	for i, e := range f.Entries {
+		if !e.IsComment && !isRestOfValue(f.Entries, i) { // a plan must not print a part of a password
+			values[e.Name] += e.Text + "\n"
+		}
 	}
 	return values
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/sops"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 var tooOld = regexp.MustCompile(`^sops 3\.\d\.`)
@@ -78,7 +79,10 @@ func (p *program) edit(ctx context.Context, name string, content []byte, command
 
 func (p *program) encrypt(ctx context.Context, name string, plain []byte) ([]byte, error) {
 	if sops.IsEnvFile(name) {
-		plain = bytes.ReplaceAll(plain, []byte("\r\n"), []byte("\n"))
+		plain = bytes.ReplaceAll(text.Decode(plain), []byte("\r\n"), []byte("\n"))
+		if err := checkLines(plain); err != nil {
+			return nil, err
+		}
 	}
 
 	content, err := p.run(ctx, plain, "encrypt", "--filename-override", p.pathOf(name), "/dev/stdin")

@@ -189,7 +189,7 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	tree := cmdutil.WithoutWarnings(c, read)
 	if p.upgrade {
 		plan, err = review.Upgrade(tree)
-		plan.Errors = slices.Concat(plan.Errors, read.Unsafe)
+		plan.Errors = slices.Concat(plan.Errors, read.Unsafe, review.UndeliveredPasswords(c.Context(), read))
 		return plan, err
 	}
 

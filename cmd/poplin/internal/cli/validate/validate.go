@@ -46,7 +46,8 @@ func NewCommand() *cobra.Command {
 			"column. This needs no daemon and no privileges.\n" + cmdutil.StdinUsage + "\n" +
 			"The input must be the whole tree, including the Cluster document.\n\n" +
 			"The exit code is 3 if there are errors: a node would reject the documents, hold\n" +
-			"them back as unsafe, or refuse the compose files of a Project.",
+			"them back as unsafe, or refuse the files of a Project. A password that git\n" +
+			"would keep in plain text is an error, too.",
 		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -128,7 +129,8 @@ func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Con
 	for _, f := range compose.CheckData(projects, work.ReadFile) {
 		found = append(found, f.Diagnostic)
 	}
-	return append(found, secrets.Check(tree.Resolved, config, work)...)
+	return slices.Concat(found, secrets.Check(tree.Resolved, config, work), secrets.CheckDelivery(tree.Resolved, projects, work),
+		secrets.CheckPlain(ctx, tree.Resolved, projects, work))
 }
 
 // WriteRefusal prints a validation that has failed, without counts of documents.
