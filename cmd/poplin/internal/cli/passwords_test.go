@@ -37,12 +37,14 @@ func TestValidateFindsPlainPasswords(t *testing.T) {
 		"only staged":       {dotEnv + "git add .env; echo A=1 >.env", found + ".env:1"},
 		"staged, deleted":   {dotEnv + "git add .env; rm .env", found + ".env:1"},
 		"first commit":      {dotEnv + "git checkout -q --orphan new", found + ".env:1"},
-		"from Windows":      {plain + `printf '\357\273\277# a\r\nA="b\r\nc"\r\n\r\nexport DB_PASSWORD = "hunter2"\r\n' >.env`, found + ".env:5"},
+		"from Windows":      {plain + `printf '\357\273\277# a\r\nA="b\r\nc"\r\nexport DB_PASSWORD = "hunter"\r\n' >.env`, found + ".env:4"},
 		"UTF-16":            {plain + "echo DB_PASSWORD=hunter2 | iconv -t UTF-16 >.env", found + ".env:1"},
 		"single quotes":     {plain + `echo "DB_PASSWORD='\$hunter'" >.env`, found + ".env:1"},
 		"env_file":          {"echo DB_PASSWORD=hunter2 >db.conf; web 'env_file: [{path: db.conf}]'", found + "db.conf:1"},
 		"unused":            {"echo DB_PASSWORD=hunter2 >.env.production", found + ".env.production:1"},
 		"link":              {"echo DB_PASSWORD=hunter2 >../all; ln -s ../all db.env", "error: DB_PASSWORD .*\n.*compose/all:1"},
+		"outside":           {"echo DB_PASSWORD=hunter2 >../../.env", "error: DB_PASSWORD .*\n.*--> .env:1"},
+		"outside, public":   {"echo DB_PASSWORD=hunter2 >../../.env; annotate 'public: DB_PASSWORD'", ""},
 		"map":               {"web 'environment: {DB_PASSWORD: hunter2}'", found + "compose.yaml:1"},
 		"list":              {"web 'environment: [DB_PASSWORD=hunter2]'", found + "compose.yaml:1"},
 		"anchor":            {"web 'x-a: &a {DB_PASSWORD: hunter2}, environment: {<<: *a}'", found + "compose.yaml:1"},
@@ -126,7 +128,7 @@ func TestValidateFindsTheRestOfAValueInAName(t *testing.T) {
 
 	for value, code := range map[string]int{
 		`"` + firstLine + `\nhunterAbcdefghijk0123w=="`: 3, `"` + firstLine + `\nhunter0="`: 3, firstLine + `\nhunterAb0w==`: 3,
-		`"a\nhunter+b/c=d"`: 3, firstLine + `\nDEBUG=1\nlogLevel=2`: 0, firstLine + `\nWORKER=4`: 0,
+		`"a\nhunter+b/c=d"`: 3, `"abcd\nhunterAbcdef0w=="`: 3, firstLine + `\nDEBUG=1\nlogLevel=2`: 0, firstLine + `\nWORKER=4`: 0,
 	} {
 		sh(t, "cd network; printf 'KEY="+value+`\n' |
 			sops encrypt --filename-override compose/shop/.sops.env /dev/stdin >compose/shop/.sops.env`)

@@ -72,5 +72,7 @@ func isRestOfValue(entries []sops.Entry, i int) bool {
 	if e.Name == strings.ToUpper(e.Name) {
 		return rest == padding && slices.Contains(wrapWidths, above-1)
 	}
-	return above >= wrapWidths[0] && above <= wrapWidths[1]+len(`"base64:`)+1
+
+	looksRandom := len(e.Name) >= 12 && e.Name != strings.ToLower(e.Name) && strings.ContainsAny(e.Name, "0123456789")
+	return looksRandom || (above >= wrapWidths[0] && above <= wrapWidths[1]+len(`"base64:`)+1)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -23,8 +24,8 @@ var (
 	sampleName = regexp.MustCompile(`(?i)(example|sample|template|dist|test|testing)(\.env)?$`)
 )
 
-// CheckPlain finds the passwords that a commit of the Projects' files would leave readable: one of the work tree, and one of what
-// is staged. This is a guess, so hosts never run it. No message has a value.
+// CheckPlain finds the passwords that a commit of the work tree, or of what is staged, would leave readable. It searches the files of
+// the Projects, and the env files beside them. This is a guess, so hosts never run it. No message has a value.
 func CheckPlain(ctx context.Context, dir string, projects []*schema.Project, work *clone.WorkTree) (found schema.Diagnostics) {
 	git := listGit(ctx, dir)
 	readWorkTree := func(origin string) []byte {
@@ -39,6 +40,14 @@ func CheckPlain(ctx context.Context, dir string, projects []*schema.Project, wor
 		return []byte(content)
 	}
 
+	// The other files count as a Project without a path, to which the annotations of all Projects apply.
+	others := &plainSearch{project: new(schema.Project), git: git, origins: map[string]string{}, reported: map[variable]bool{}}
+	for name := range git.committable {
+		if envName.MatchString(name) {
+			others.origins[name] = name
+		}
+	}
+
 	for _, p := range projects {
 		origins, _ := deploy.Origins(work, p.Path) // compose.CheckProjects reports the error
 		s := &plainSearch{project: p, git: git, origins: origins, reported: map[variable]bool{}}
@@ -49,8 +58,16 @@ func CheckPlain(ctx context.Context, dir string, projects []*schema.Project, wor
 			s.search(readStaged)
 		}
 		found = append(found, s.found...)
+
+		others.project.Secrets.Public = lists.Union(others.project.Secrets.Public, p.Secrets.Public)
+		for _, origin := range s.origins {
+			delete(others.origins, origin)
+		}
 	}
-	return found
+
+	others.search(readWorkTree)
+	others.search(readStaged)
+	return append(found, others.found...)
 }
 
 // gitFiles has paths relative to the documents. Outside of a repository it is empty.
@@ -128,7 +145,7 @@ func (s *plainSearch) search(read func(origin string) []byte) {
 func (s *plainSearch) searchEnvFile(name string, content []byte) {
 	parsed, err := sops.Parse(name, content)
 	switch {
-	case err == nil && sops.IsEnvFile(name):
+	case err == nil && sops.IsEnvFile(name) && s.project.Path != "":
 		s.searchEncrypted(name, parsed.Entries)
 		return
 	case s.project.Decrypt && isEncrypted(name): // Check reports the error
@@ -144,8 +161,12 @@ func (s *plainSearch) searchEnvFile(name string, content []byte) {
 
 // takeOut returns the remedy for a file.
 func (s *plainSearch) takeOut(name string) string {
-	return fmt.Sprintf("take the file out of git with `git rm --cached` and .gitignore, and list it in the annotation %s; "+
-		"or encrypt it as %s", schema.HostFilesAnnotation, path.Base(sops.EncryptedName(name)))
+	const remove = "take the file out of git with `git rm --cached` and .gitignore"
+	if s.project.Path == "" {
+		return remove
+	}
+	return fmt.Sprintf(remove+", and list it in the annotation %s; or encrypt it as %s",
+		schema.HostFilesAnnotation, path.Base(sops.EncryptedName(name)))
 }
 
 // searchEncrypted finds what sops has left readable.
@@ -192,8 +213,12 @@ func (s *plainSearch) report(severity schema.Severity, name string, a compose.As
 	}
 	s.reported[variable{name, a.Name}] = true
 
-	s.found = append(s.found, schema.Diagnostic{
-		Severity: severity, Advisory: severity == schema.Warning, Object: "Project " + s.project.Meta.Name.String(),
+	d := schema.Diagnostic{
+		Severity: severity, Advisory: severity == schema.Warning,
 		File: schema.Printable(s.origins[name]), Line: a.Line, Column: 1, Width: 1, Message: schema.Printable(fmt.Sprintf(format, args...)),
-	})
+	}
+	if s.project.Path != "" {
+		d.Object = "Project " + s.project.Meta.Name.String()
+	}
+	s.found = append(s.found, d)
 }
