@@ -125,7 +125,7 @@ func (r *pageRun) startCluster(ctx context.Context) error {
 		return err
 	}
 
-	page := []string{r.poplin, "ui"}
+	page := []string{r.poplin, "ui", "--no-token"}
 	if r.shop.nodes > maxDaemons {
 		c.serve(ctx, "node-1", "", r.self, "agent", "copies", strconv.Itoa(r.shop.nodes))
 		page = append(page, "--run-dir", copiesDir)

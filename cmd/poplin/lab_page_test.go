@@ -26,10 +26,11 @@ type pageKey struct{}
 
 // pageCommand drives a headless Chromium in a node:
 //
-//	page open NODE URL   starts the browser; the script fails if anything reaches its console
-//	page visit NODE URL  the same for a site in .test at the first node, whatever its certificate and console
+//	page open NODE LOG   opens the address that poplin ui has written to a file; nothing may reach the browser's console
+//	page visit NODE URL  opens a site in .test at the first node, whatever its certificate and console
 //	page go LINK         follows a link such as #/pods; after a whole URL, wait with page loads
 //	page loads PATH      a document with that path has loaded
+//	page reload RE       reloads the document, whose text must then match
 //	page shows RE        the text matches within maxPageUpdates; negated, it does not match
 //	page holds JS        the expression becomes true
 //	page press KEY...    Tab, Enter, or characters to type
@@ -38,14 +39,15 @@ type pageKey struct{}
 //	                     or squeezes no column; saves screenshots in the directory POPLIN_TEST_SCREENSHOTS, if that is set
 func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) < 2 || neg && args[0] != "shows" {
-		ts.Fatalf("usage: page open|visit|go|loads|shows|holds|press|runs|fits ARG...")
+		ts.Fatalf("usage: page open|visit|go|loads|reload|shows|holds|press|runs|fits ARG...")
 	}
 
 	current := ts.Value(pageKey{}).(*page)
 	p := *current
 	switch args[0] {
 	case "open":
-		*current = page{ts, openPage(ts, args[1], args[2])}
+		_, address, _ := strings.Cut(ts.ReadFile(args[2]), "The page is at ")
+		*current = page{ts, openPage(ts, args[1], strings.TrimSpace(address))}
 	case "visit":
 		const names = "--host-resolver-rules=MAP *.test 192.0.2.1, MAP * ~NOTFOUND"
 		*current = page{ts, openPage(ts, args[1], args[2], names, "--ignore-certificate-errors")}
@@ -60,6 +62,13 @@ func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 			path, err := browser.Evaluate[string](p.tab, "document.readyState == 'complete' ? location.pathname : ''")
 			return err == nil && path == args[1] // no script runs between two documents
 		})
+	case "reload":
+		evaluate[bool](p, "window.isOld = true, setTimeout(() => location.reload()), true")
+		p.await("the reload", func() bool {
+			isNew, err := browser.Evaluate[bool](p.tab, "!window.isOld && document.readyState == 'complete'")
+			return err == nil && isNew
+		})
+		p.shows(regexp.MustCompile("(?m)"+args[1]), true)
 	case "shows":
 		p.shows(regexp.MustCompile("(?m)"+args[1]), !neg)
 	case "holds":

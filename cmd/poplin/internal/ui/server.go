@@ -8,6 +8,7 @@ package ui
 import (
 	"cmp"
 	"context"
+	"crypto/subtle"
 	"embed"
 	"errors"
 	"io/fs"
@@ -52,6 +53,25 @@ func Handler(daemon *api.Client, hosts []string) http.Handler {
 			http.Error(w, "other sites cannot ask this page; a script can send the header "+pageHeader+": 1", http.StatusForbidden)
 		default:
 			mux.ServeHTTP(w, r)
+		}
+	})
+}
+
+// RequireToken serves h only below the path /TOKEN/, which keeps the other users of the machine out. All URLs of the page are
+// relative, so the browser sends the token with each request. A cookie would also go to the ports of other users on 127.0.0.1.
+func RequireToken(token string, h http.Handler) http.Handler {
+	h = http.StripPrefix("/"+token, h)
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		given, _, hasSlash := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+		switch {
+		case subtle.ConstantTimeCompare([]byte(given), []byte(token)) != 1:
+			http.Error(w, "this address lacks the token of the page; open the whole address that `poplin ui` has printed, "+
+				"which changes with each start", http.StatusForbidden)
+		case !hasSlash:
+			http.Redirect(w, r, token+"/", http.StatusFound)
+		default:
+			h.ServeHTTP(w, r)
 		}
 	})
 }

@@ -79,6 +79,38 @@ func TestHostHeader(t *testing.T) {
 	}
 }
 
+func TestToken(t *testing.T) {
+	open, daemon := newPage(t)
+	page := RequireToken("SECRET", open)
+
+	for _, target := range []string{
+		"/", "/main.js", "/api/overview", "/api/overview?token=SECRET", "//api/overview", "/OTHER/api/overview", "/SECRE/api/overview",
+		"/SECRETS/api/overview", "/secret/api/overview", "/SECRETapi/overview", "/x/../SECRET/api/overview",
+	} {
+		response := send(page, "GET", "localhost", target)
+		if body := response.Body.String(); response.Code != http.StatusForbidden || !strings.Contains(body, "`poplin ui` has printed") {
+			t.Errorf("%s: status %d, %s", target, response.Code, body)
+		}
+	}
+	if requests := daemon.take(); len(requests) > 0 {
+		t.Errorf("requests without the token reached the daemon: %v", requests)
+	}
+
+	for _, target := range []string{"/SECRET/", "/SECRET/main.js", "/SECRET/api/overview"} {
+		response := send(page, "GET", "localhost", target)
+		if h := response.Header(); response.Code != http.StatusOK || h.Get("Referrer-Policy") != "no-referrer" || h.Get("Set-Cookie") != "" {
+			t.Errorf("%s: status %d, %v", target, response.Code, h)
+		}
+	}
+
+	if got := send(page, "GET", "localhost", "/SECRET").Header().Get("Location"); got != "/SECRET/" {
+		t.Errorf("the address without its last slash leads to %q", got)
+	}
+	if got := send(page, "GET", "localhost", "/SECRET/api/history", "Sec-Fetch-Site", "cross-site").Code; got != http.StatusForbidden {
+		t.Errorf("another site with the token: status %d", got)
+	}
+}
+
 func TestOtherSites(t *testing.T) {
 	page, _ := newPage(t)
 	for site, want := range map[string]int{"cross-site": 403, "same-site": 403, "same-origin": 200, "none": 200} {

@@ -2,6 +2,7 @@
 package page
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -28,14 +29,16 @@ const Announcement = "The page is at"
 
 // Options are the flags of ui and lab ui.
 type Options struct {
-	Listen string
-	hosts  []string
+	Listen  string
+	hosts   []string
+	noToken bool
 }
 
 // AddFlags adds them to a command.
 func (o *Options) AddFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.Listen, "listen", DefaultAddress, "address and port of the page; port 0 selects a free one")
 	c.Flags().StringSliceVar(&o.hosts, "allow-host", nil, "host name by which browsers may ask for the page, besides localhost and addresses")
+	c.Flags().BoolVar(&o.noToken, "no-token", false, "let everybody read the page who can connect to its port; for a page behind a login")
 }
 
 func NewCommand(program cmdutil.Options) *cobra.Command {
@@ -47,8 +50,8 @@ func NewCommand(program cmdutil.Options) *cobra.Command {
 		Long: `Serve a read-only web page of the whole cluster, as this node sees it: nodes,
 revisions, problems, pods, services, history and denied connections.
 
-The command needs no root, only the group poplin. The page has no login:
-everybody who can connect to its port can read it, until you press Ctrl-C.`,
+The command needs no root, only the group poplin. It prints an address
+with a random token. Whoever has that can read the page, until you press Ctrl-C.`,
 		Example: "  poplin ui\n  poplin ui --host root@alpha   # from another machine",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -107,16 +110,27 @@ func (o *Options) Serve(c *cobra.Command, daemon *api.Client) error {
 	}
 
 	address := l.Addr().(*net.TCPAddr).AddrPort()
-	if !address.Addr().IsLoopback() {
+	switch {
+	case address.Addr().IsLoopback():
+	case o.noToken:
 		display.Printf(c.ErrOrStderr(), "warning: the page has no login, and other hosts and pods can reach it at %s\n", o.Listen)
+	default:
+		display.Printf(c.ErrOrStderr(), "warning: other hosts reach the page at %s without encryption, which shows its token\n", o.Listen)
 	}
 	if address.Addr().IsUnspecified() {
 		address = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), address.Port())
 	}
-	display.Printf(c.OutOrStdout(), "%s http://%s/\n", Announcement, address)
 
 	if name != "" {
 		o.hosts = append(o.hosts, name)
 	}
-	return exit.With(exit.Runtime, ui.Serve(c.Context(), l, ui.Handler(daemon, o.hosts)))
+	handler, path := ui.Handler(daemon, o.hosts), "/"
+	if !o.noToken {
+		token := rand.Text()
+		handler, path = ui.RequireToken(token, handler), "/"+token+"/"
+	}
+
+	// The command starts no browser, because all users could read the token in its arguments.
+	display.Printf(c.OutOrStdout(), "%s http://%s%s\n", Announcement, address, path)
+	return exit.With(exit.Runtime, ui.Serve(c.Context(), l, handler))
 }

@@ -58,6 +58,9 @@ export async function ask(route, query = {}) {
   const timer = setTimeout(() => patience.abort(), route === "packet" ? 40_000 : 8000);
   try {
     const response = await fetch("api/" + route + encode(query), { signal: patience.signal, headers: { "Poplin-Page": "1" } });
+    if (!response.ok) {
+      throw new Error(await response.text());
+    }
     answer = await response.json();
   } catch (error) {
     throw new Away("server", String(error));

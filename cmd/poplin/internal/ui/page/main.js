@@ -131,6 +131,7 @@ function showAbsence(error) {
   let text = [h("strong", {}, "The page cannot update itself: "), error.message, ". "];
   if (error instanceof Away && error.who === "server") {
     text = [h("strong", {}, "This page has lost its server. "), "Check that ", code("poplin ui"), " still runs. "];
+    text.push("If it has started again, open the address that it has printed. ");
   } else if (error instanceof Away) {
     text = [h("strong", {}, `${daemon} is away. `), "Check ", code("systemctl status poplin"), ` there (${error.message}). `];
   }
