@@ -20,7 +20,7 @@ func TestPrivileges(t *testing.T) {
 			"User": "poplin-ingress", "NetworkNamespacePath": "/run/netns/%i", "CapabilityBoundingSet": "CAP_NET_BIND_SERVICE",
 		},
 		"poplin-notify.service":     {"User": "poplin-notify"},
-		"poplin-sync-agent.service": {"User": "poplin-sync", "StateDirectoryMode": "0755"},
+		"poplin-sync-agent.service": {"User": "poplin-sync", "StateDirectoryMode": "0755", "SupplementaryGroups": "poplin-read"},
 	} {
 		want := map[string]string{
 			"NoNewPrivileges": "yes", "ProtectSystem": "strict", "ProtectHome": "yes", "RestrictNamespaces": "yes",
@@ -66,6 +66,19 @@ func TestSecretsAreClosedToOtherUsers(t *testing.T) {
 	} {
 		if !strings.Contains(rules, want) {
 			t.Errorf("tmpfiles.d lacks %s", want)
+		}
+	}
+}
+
+// TestDocumentsAreClosedToOtherUsers checks the files. .ci/test-files checks their effect on a host.
+func TestDocumentsAreClosedToOtherUsers(t *testing.T) {
+	for file, want := range map[string]string{
+		"sysusers.d/poplin.conf":               "\ng poplin-read -\n",
+		"poplin.service":                       "-exec chmod g-w,o= {} + -exec chgrp poplin-read {} +\n",
+		"../examples/sync/poplin-sync.service": "\nStateDirectoryMode=0750\n",
+	} {
+		if !strings.Contains(read(t, file), want) {
+			t.Errorf("%s lacks %q", file, want)
 		}
 	}
 }

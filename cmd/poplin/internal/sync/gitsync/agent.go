@@ -120,6 +120,11 @@ func Open(o Options) (*Agent, error) {
 		return nil, errors.Join(err, a.lock.Close())
 	}
 
+	// An agent that does not start would close nothing either, and would also keep revocations from arriving.
+	if err := closeToOthers(dir); err != nil {
+		a.log.Warn("cannot close the documents to other users", "error", err)
+	}
+
 	a.reporter = newReporter(dir, o, r)
 	return a, nil
 }

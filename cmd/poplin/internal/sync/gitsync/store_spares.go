@@ -77,6 +77,12 @@ func (s *store) findSpares() error {
 
 // addSpare creates an empty spare.
 func (s *store) addSpare() (*checkout, error) {
+	if !durable.Exists(s.path("")) {
+		if err := closeRevisions(s.dir); err != nil {
+			return nil, err
+		}
+	}
+
 	spare := s.published(spareName())
 	if err := os.MkdirAll(spare.dir, 0o755); err != nil {
 		return nil, err

@@ -158,5 +158,5 @@ func writeStrayList(file string, places []strayPlace) error {
 	if former, _ := os.ReadFile(file); slices.Equal(former, list) {
 		return nil
 	}
-	return durable.WriteFile(file, list, 0o644)
+	return durable.WriteFile(file, list, 0o600)
 }
