@@ -50,12 +50,15 @@ func (o *options) run(ctx context.Context, host *project.Host) (err error) {
 		return err
 	}
 
+	host.CloseProjectsDir()
+
 	daemon := companion.NewClient(o.runDir, deploy.Program)
 	a := agent.New(agent.Options{
 		Log: host.Log, Saved: saved, Identity: identityOf(o.stateDir),
 		Holds: hold.In(host.StateDir), GiveBack: o.transfers(host).GiveBack,
 		Commit: (&files.Source{Dir: o.syncDir}).Commit,
 		Exchange: func(ctx context.Context, r deploy.Report) (*deploy.Feed, error) {
+			r.Readable = host.Readable()
 			return deploy.Exchange(ctx, daemon, r)
 		},
 		Open: func(name string, b project.Balancer) (agent.Project, error) { return host.Open(name, b) },

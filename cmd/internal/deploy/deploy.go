@@ -104,6 +104,8 @@ type Report struct {
 	Projects []Status `json:"projects,omitempty"`
 	// Removed has the compose names of the removed projects whose data the host still has.
 	Removed []string `json:"removed,omitempty"`
+	// Readable has the compose names of the projects whose directories all users of the host can enter.
+	Readable []string `json:"readable,omitempty"`
 	// Identity changes when the state of the program is lost or restored, as when the host is installed again.
 	Identity string `json:"identity,omitempty"`
 	// Copies has the projects that have run on this host, or were imported.

@@ -35,6 +35,13 @@ var projectProblems = []Problem{
 		Remedy: "Correct the project or the host as the problem says. `poplin status projects` lists all warnings.",
 	},
 	{
+		Code: "projects-readable", Level: Serious,
+		Meaning: "All users of the host can enter the directory of a project, because `/srv/poplin` is open. The deployer closes it " +
+			"only before the host's first project.",
+		Remedy: "Run `chgrp poplin-read /srv/poplin && chmod 750 /srv/poplin`. Containers keep their mounts. Add the users who need " +
+			"these files to that group.",
+	},
+	{
 		Code: "deployer-stuck", Level: Serious,
 		Meaning: "`poplin-deploy` runs, but takes no commits, for example because they need no signatures.",
 		Remedy:  "Correct the cause that the problem names. `journalctl -u poplin-deploy` shows the log.",

@@ -34,6 +34,8 @@ type Plan struct {
 	Stale []string `json:"stale,omitempty"`
 	// Shared has the decrypted files that containers of any user can read.
 	Shared []string `json:"shared,omitempty"`
+	// MountsDir says that a service mounts the project's directory itself.
+	MountsDir bool `json:"mountsDir,omitempty"`
 	// LocalNames is the content of deploy.NamesFile from the start of the turn.
 	LocalNames deploy.LocalNames `json:"localNames,omitempty"`
 	// HasEmptyMount says that a writable mount has no data yet; see deploy.Search.Doubt.
@@ -95,6 +97,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	plan.StaleNetworks = p.staleNetworks
 	plan.LocalNames = p.localNames()
 	plan.Shared = p.sharedFiles()
+	plan.MountsDir = p.mountsDir()
 	plan.HasEmptyMount = data.hasEmptyMount
 
 	for _, r := range lists.Filter(p.resources(), func(r resource) bool { return !r.external }) {

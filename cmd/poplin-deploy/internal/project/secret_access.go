@@ -22,13 +22,13 @@ import (
 
 // sharedFiles returns Plan.Shared.
 func (p *preparation) sharedFiles() []string {
+	if p.mountsDir() {
+		return nil
+	}
+
 	shared := map[string]bool{}
 	for _, s := range p.services() {
 		for _, mounted := range p.mountedPaths(s) {
-			if filepath.Clean(mounted) == p.dir().Path || isSameFile(mounted, p.dir().Path) {
-				return nil
-			}
-
 			for name, entry := range p.committedBelow(mounted) {
 				if entry.IsPrivate() {
 					shared[name] = true

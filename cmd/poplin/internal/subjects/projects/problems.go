@@ -57,8 +57,12 @@ func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	// A host that no Project selects may switch its deployer off, whatever that has last reported.
 	d := &p.deployer
+	if d.presence() == running && len(d.report.Readable) > 0 {
+		out = append(out, readableProblem(d.report.Readable))
+	}
+
+	// A host that no Project selects may switch its deployer off, whatever that has last reported.
 	if len(p.selected(config)) == 0 && (d.presence() != running || len(d.projects) == 0) {
 		return out
 	}
@@ -77,6 +81,16 @@ func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
 		}
 	}
 	return out
+}
+
+// readableProblem reports the directories of projects that the deployer has left open to the users of the host.
+func readableProblem(names []string) record.Problem {
+	return record.Problem{
+		Code: "projects-readable", Subject: "deployer",
+		What: fmt.Sprintf("all users of this host can read the projects in %s: %s", deploy.ProjectsDir, record.JoinNames(names)),
+		Remedy: fmt.Sprintf("run `chgrp %[1]s %[2]s && chmod 750 %[2]s`, and add the users who need these files to that group",
+			deploy.ReadersGroup, deploy.ProjectsDir),
+	}
 }
 
 // problem returns why the deployer takes no commits, or the zero value.
