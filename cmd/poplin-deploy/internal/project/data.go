@@ -54,7 +54,7 @@ func (h *Host) Naturalize(name string, volumes []string, givesUpGaps bool) error
 	if err := os.RemoveAll(p.path(privateDir)); err != nil {
 		return err
 	}
-	if err := cmp.Or(p.saveHistory(), p.saveRecord()); err != nil {
+	if err := cmp.Or(p.closeImportedDir(), p.saveHistory(), p.saveRecord()); err != nil {
 		return err
 	}
 	return p.save()

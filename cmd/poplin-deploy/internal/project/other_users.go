@@ -107,6 +107,20 @@ func (t *turn) closeNewDir() error {
 	return closeToOthers(dir)
 }
 
+// closeImportedDir is closeNewDir for a directory that has arrived with the mode of another host. The caller saves the history.
+func (p *Project) closeImportedDir() error {
+	dir := p.dir().Path
+	if p.history.ClosedAsNew {
+		deploy.GiveToReaders(dir) // that group has another ID on each host
+	}
+	if !isOpen(p.host.ProjectsDir) || !mayClose(dir) {
+		return nil
+	}
+
+	p.history.ClosedAsNew = true
+	return closeToOthers(dir)
+}
+
 // openMountedDir undoes closeNewDir once a service mounts the directory itself, because its user may be any.
 // It leaves another mode as it is, such as the one that protects decrypted files.
 func (t *turn) openMountedDir() error {

@@ -94,3 +94,18 @@ func TestExistingProjectKeepsItsMode(t *testing.T) {
 		f.wantReadable()
 	})
 }
+
+func TestImportedProjectIsClosed(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.setDirMode(f.host.ProjectsDir, 0o750) // as on the former host
+		f.deploy(mountingWhole, "")
+
+		f.setDirMode(f.host.ProjectsDir, 0o755)
+		f.must(f.host.Naturalize("shop", nil, false))
+		f.wantReadable()
+
+		f.open("shop")
+		f.deploy(mountingWhole, "")
+		f.wantDirMode(f.dir().Path, 0o755)
+	})
+}
