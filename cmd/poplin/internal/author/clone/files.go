@@ -47,7 +47,7 @@ func OpenWorkTree(ctx context.Context, dir string) *WorkTree {
 
 	repo := repository{dir: dir}
 	w := &WorkTree{dir: dir, index: repo.index(ctx), ignored: map[string]bool{}}
-	if len(w.index) == 0 {
+	if len(w.index) == 0 && !repo.mayTrack(ctx) {
 		return w
 	}
 

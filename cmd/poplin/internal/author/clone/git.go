@@ -74,6 +74,16 @@ func (r repository) index(ctx context.Context) map[string]entry {
 	return index
 }
 
+// mayTrack reports whether a commit can have the files of the directory, even if there is no commit yet.
+func (r repository) mayTrack(ctx context.Context) bool {
+	out, err := r.git(ctx, nil, "rev-parse", "--show-toplevel", "--show-prefix")
+	top, prefix, _ := strings.Cut(strings.TrimSpace(out), "\n")
+	if err != nil || top == "/" || top == "/etc" {
+		return false
+	}
+	return prefix == "" || !r.ignored(ctx, []string{"."})["."]
+}
+
 // ignored returns those of some untracked paths that git ignores.
 func (r repository) ignored(ctx context.Context, names []string) map[string]bool {
 	if len(names) == 0 {
