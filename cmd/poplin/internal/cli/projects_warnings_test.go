@@ -41,7 +41,7 @@ func TestValidateWarnsOfIgnoredMounts(t *testing.T) {
 
 func TestSiteAddWarnsOfIgnoredMountBeforeFirstCommit(t *testing.T) {
 	inWebCluster(t, map[string]string{
-		"a/compose.yaml": "services: {web: {expose: [80], volumes: ['./users:/users']}}", "a/users": "ada", "a/.gitignore": "users",
+		"a/compose.yaml": "services: {web: {expose: [80], volumes: ['./users:/users:ro']}}", "a/users": "ada", "a/.gitignore": "users",
 	})
 	sh(t, "git init")
 

@@ -31,13 +31,14 @@ https://NAME/: a Project, a Service and an Ingress. DIR is the directory of your
 documents, by default the current one. No host changes until you push.
 
 A project below DIR stays where it is. A compose file elsewhere is copied, if it
-needs no other files. Its .env stays out of git, unless you add --encrypt. If
-the service publishes its port on the host, a second compose file takes that
-back.
+needs no other files. Passwords in it move to .env, which stays out of git
+unless you add --encrypt. Git also ignores the data of writable mounts. A second
+compose file takes the site's port off the host, and binds the others to
+127.0.0.1. A NetworkPolicy admits only the proxies and the project's own pods.
 
 The command asks for --service, --port and --node only if there is a choice.
-Each takes one value. The command can be repeated, and changes nothing that you
-have written or edited.
+Each takes one value. The command can be repeated, and changes no file outside
+of DIR.
 
 For a site that has a password, --user adds a user, and needs no --compose. It
 replaces no password: to change one, first delete its line in the Secret.`
@@ -72,6 +73,7 @@ func newSiteAddCommand() *cobra.Command {
 			}
 
 			site.Users = given.values("user")
+			site.Publish = given.values("publish")
 			site.Host = args[0]
 			site.Login = os.Getenv(remote.Variable)
 			site.Sudo, _ = strconv.ParseBool(os.Getenv(cmdutil.VariableOf(cmdutil.SudoFlag))) // false if it is not set
@@ -103,6 +105,7 @@ func newSiteAddCommand() *cobra.Command {
 	flags.StringVar(&site.Node, "node", "", "node that runs the project, and keeps its data")
 	flags.StringVar(&site.Project, "project", "", "`name` of the project (default: the one that compose gives it)")
 	flags.String("user", "", "`name` of a user to admit, repeatable; passwords are asked for, or read from standard input")
+	flags.String("publish", "", "`port` of the host in the compose file to open to everybody, such as 2222 or 53/udp; repeatable")
 	given = recordSiteFlags(flags)
 	flags.BoolVar(&isEncrypted, "encrypt", false, "commit env files and secrets encrypted; needs sops, and asks the node for its key")
 	return c

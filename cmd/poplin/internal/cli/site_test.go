@@ -69,7 +69,7 @@ func TestSiteAdd(t *testing.T) {
 		"at the top": {
 			files: map[string]string{"compose.yaml": "name: shop\n" + web, ".env": "A=b", ".gitignore": "*.log"},
 			args:  "1.example.com --compose .",
-			want:  map[string]string{".poplinignore": "/compose/shop/\n/compose.yaml\n", ".gitignore": "*.log\n/compose/shop/.env\n/.env\n"},
+			want:  map[string]string{".poplinignore": "/compose/shop/\n/compose.yaml\n", ".gitignore": "*.log\n.env\n/compose/shop/.env\n/.env\n"},
 		},
 		"in place, with a database and secrets": {
 			files: map[string]string{"apps/git/db.env": "", "apps/git/token": "", "apps/git/app.yml": "a: b", "apps/git/compose.yaml": `
@@ -77,9 +77,9 @@ secrets: {token: {file: ./token}}
 services:
   db: {image: postgres, ports: ["5432:5432"], env_file: [{path: db.env, required: false}]}
   git: {image: gitea, ports: ["${PORT:-3000}:3000", 2222:22, "127.0.0.1:1:3000", "${BIND:-127.0.0.1}:2:3000", "3000/udp"]}`},
-			args: "git.example.com --compose apps/git", says: `db still publishes "5432:5432"`,
+			args: "git.example.com --compose apps/git", says: `db publishes "5432:5432" only at 127.0.0.1`,
 			want: map[string]string{
-				"apps/git/poplin.git-3000.yaml": `!override ["2222:22", "127.0.0.1:1:3000", "3000/udp"]`,
+				"apps/git/poplin.git-3000.yaml": `!override ["127.0.0.1:2222:22", "127.0.0.1:1:3000", "127.0.0.1::3000/udp"]`,
 				".gitignore":                    "/apps/git/db.env\n/apps/git/token\n",
 			},
 		},
@@ -93,13 +93,13 @@ services:
 		},
 		"variables": {
 			files: map[string]string{
-				"a/.env":         "COMPOSE_FILE=compose.yaml:prod.yaml\nCOMPOSE_PROJECT_NAME=b\nWEB=4000\nSSH=22\n",
+				"a/.env":         "COMPOSE_FILE=compose.yaml:prod.yaml\nCOMPOSE_PROJECT_NAME=b\nWEB=4000\nSSH=2222\n",
 				"a/compose.yaml": "services: {web: {ports: ['${WEB:-3000}:${WEB:-3000}', '$SSH:$SSH'], env_file: '${STAGE:-prod}.env'}}",
 				"a/prod.yaml":    "services: {job: {profiles: [x], env_file: job.env}}\nsecrets: {s: {file: '${DIR:-./keys}/s'}}",
 			},
 			args: "a.example.com --compose a",
 			want: map[string]string{
-				"a/poplin.web-4000.yaml": `["$SSH:$SSH"]`, "projects/b.yaml": `"prod.yaml"`,
+				"a/poplin.web-4000.yaml": `["127.0.0.1:$SSH:$SSH"]`, "projects/b.yaml": `"prod.yaml"`,
 				".gitignore": "/a/.env\n/a/job.env\n/a/prod.env\n/a/keys/s\n",
 			},
 		},
@@ -150,7 +150,7 @@ services:
 func TestSiteAddExtendsOnlyItsOwnProject(t *testing.T) {
 	inWebCluster(t, map[string]string{"a/compose.yaml": "services: {web: {ports: [80]}, api: {ports: [81]}, admin: {ports: [82]}}"})
 	expectCommand(t, exit.Done, "Created projects/a.yaml", addSite("a.example.com --compose a --service web")...)
-	expectCommand(t, exit.Done, "Extended projects/a.yaml", addSite("b.example.com --compose a --port 81")...)
+	expectCommand(t, exit.Done, "Extended projects/a.yaml", addSite("b.example.com --compose a --port 81 --user ada")...)
 
 	_, config, err := scaffold.ReadDocuments(".")
 	must(t, err)
@@ -168,7 +168,7 @@ func TestSiteAddRefuses(t *testing.T) {
 		"../other/a/compose.yaml": "services: {web: {ports: [81]}}",
 		"../two/compose.yaml":     "services: {web: {ports: [81]}, traefik: {ports: ['80:80']}}",
 		"../none/compose.yaml":    "services: {web: {network_mode: host}}",
-		"../data/compose.yaml":    "services: {web: {ports: [80], volumes: ['${DATA:-./db}:/db']}}", "../data/db/rows": "",
+		"../conf/compose.yaml":    "services: {web: {ports: [80], volumes: ['${CONF:-./conf}:/conf']}}", "../conf/conf/a": "",
 		"../build/compose.yaml":  "services: {web: {ports: [80], build: {dockerfile: Dockerfile}}}",
 		"../range/compose.yaml":  "services: {web: {ports: ['90-91:90-91', '8080:80']}}",
 		"../broken/compose.yaml": "services: {",
@@ -196,7 +196,7 @@ func TestSiteAddRefuses(t *testing.T) {
 		"b.example.com --compose ../two --node alpha --port 81":    "traefik publishes port 80",
 		"b.example.com --compose ../none --node alpha":             "does not tell",
 		"b.example.com --compose ../none --node alpha --port 80":   "network_mode: host",
-		"b.example.com --compose ../data":                          `beside it: "db"`,
+		"b.example.com --compose ../conf":                          `beside it: "conf"`,
 		"b.example.com --compose ../build":                         `beside it: "."`,
 		"b.example.com --compose ../broken":                        "invalid YAML",
 	} {
@@ -221,10 +221,11 @@ func TestSiteAddHeedsGit(t *testing.T) {
 	t.Setenv("POPLIN_HOST", "ada@vps")
 	t.Setenv("POPLIN_SUDO", "true")
 
-	for _, warning := range []string{"ssh ada@vps 'sudo sh", "git ignores sites/", "do not use compose.override.yaml", "can write to a/db"} {
+	for _, warning := range []string{"ssh ada@vps 'sudo sh", "git ignores sites/", "do not use compose.override.yaml"} {
 		expectCommand(t, exit.Done, warning, addSite("a.example.com --compose a")...)
 	}
 	must(t, exec.Command("git", "check-ignore", "a/prod.env").Run())
+	must(t, exec.Command("git", "check-ignore", "a/db/rows").Run())
 }
 
 func TestSiteAddFollowsProfiles(t *testing.T) {
@@ -240,7 +241,7 @@ services:
 	expectCommand(t, exit.Usage, `beside it: "conf"`, args...)
 
 	must(t, os.WriteFile("../a/.env", []byte(`COMPOSE_PROFILES="app, data"`), 0o600))
-	expectCommand(t, exit.Done, `db still publishes "5432:5432"`, args...)
+	expectCommand(t, exit.Done, `db publishes "5432:5432" only`, args...)
 	expectCommand(t, exit.Done, "Kept sites/", args...)
 	expectCommand(t, exit.Done, "", "validate", "--strict", ".")
 
@@ -251,7 +252,7 @@ services:
 }
 
 func TestSiteAddSelectsProfilesLikeCompose(t *testing.T) {
-	const open, unread = "db still publishes", "include: [oci://example.com/a]\n"
+	const open, unread = "db publishes", "include: [oci://example.com/a]\n"
 	for name, c := range map[string]struct{ head, ofDB, selected, says, copied string }{
 		"empty profile":             {ofDB: `"", dev`, says: open},
 		"empty profile is off":      {ofDB: `"", dev`, selected: "app", says: `are off: "dev".`, copied: `["app"]`},

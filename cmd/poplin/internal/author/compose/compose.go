@@ -23,6 +23,9 @@ import (
 // fileName matches compose.yaml, docker-compose.yml, compose.override.yaml, shop.compose.yml and the like.
 var fileName = regexp.MustCompile(`^(.*[._-])?compose([._-].*)?\.ya?ml$`)
 
+// IsFileName reports whether a name is usual for a compose file.
+func IsFileName(name string) bool { return fileName.MatchString(name) }
+
 // Warnings returns a warning for each writable mount of a path in the checkout, in all compose files below root.
 // It skips what it cannot read: compose reports that itself. It also skips the paths in copied, from whose copies Projects run.
 func Warnings(root string, copied ...string) schema.Diagnostics {

@@ -21,6 +21,9 @@ var (
 	envName = regexp.MustCompile(`\.env(\.\w+)?$`)
 )
 
+// IsSettingsName reports whether a path is usual for a file of settings.
+func IsSettingsName(name string) bool { return settingsName.MatchString(name) }
+
 // bindMount is a mount of a path in the Project's directory.
 type bindMount struct {
 	mount
@@ -75,9 +78,10 @@ func (c *projectChecker) bindMounts() (mounts []bindMount) {
 	return mounts
 }
 
-// isPrivate reports whether a file is an env file, a secret or decrypted. Those are meant to stay out of git.
+// isPrivate reports whether a file is an env file, a secret, decrypted or a file of the host. Those are meant to stay out of git.
 func (c *projectChecker) isPrivate(name string) bool {
-	return envName.MatchString(name) || slices.Contains(c.secrets, name) || c.decrypted[name] != ""
+	return envName.MatchString(name) || slices.Contains(c.secrets, name) || c.decrypted[name] != "" ||
+		slices.Contains(c.project.Secrets.HostFiles, name)
 }
 
 // settings returns the mounted file, or the settings in the mounted directory.

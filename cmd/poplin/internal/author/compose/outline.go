@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -28,8 +29,10 @@ type Outline struct {
 	Name string
 	// Files are those that compose is given. Like all paths here, they are relative to the path of the Project.
 	Files []string
-	// Services are the enabled ones, sorted by name.
-	Services []Service
+	// Read are the Files, and those that they include or extend.
+	Read []string
+	// Services are the enabled ones, and Disabled the others. Both are sorted by name.
+	Services, Disabled []Service
 	// Selected are the profiles that the Project names, or else COMPOSE_PROFILES.
 	Selected []string
 	// Profiles is the value of spec.profiles that enables the same services on every host. It is empty if there is no such value.
@@ -42,8 +45,8 @@ type Outline struct {
 	EnvFiles, Secrets, Paths []string
 	// Decrypted has the encrypted files that hosts decrypt, by their plain names.
 	Decrypted map[string]string
-	// Writable are the Paths that a container may change.
-	Writable []string
+	// Writable are the paths that a container may change, also one of a disabled service. Inputs are those that are only read.
+	Writable, Inputs []string
 }
 
 // Service is a service of an Outline.
@@ -52,6 +55,10 @@ type Service struct {
 	// NetworkMode is "" if the service has a network namespace of its own on the project's networks.
 	NetworkMode string
 	Ports       []Port
+	// Networks are the keys of the networks that the service names.
+	Networks []string
+	// Labels are those that the files give the service, as NAME=VALUE.
+	Labels []string
 }
 
 // Port is an entry of ports or expose.
@@ -68,6 +75,10 @@ type Port struct {
 	IsLocal bool
 	// Entry is the entry in YAML's flow style.
 	Entry string
+	// OnHost and InContainer are the ports of all protocols. A range is zero if it is unknown.
+	OnHost, InContainer schema.Ports
+	// Public and Local are the Entry for all addresses and for 127.0.0.1. With Floating, Docker also chooses the port of the host.
+	Public, Local, Floating string
 }
 
 // ReadOutline reads the Files of a Project below a directory, as the deployer would. The diagnostics are those of CheckProjects.
@@ -88,11 +99,9 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	o.EnvFiles = slices.DeleteFunc(inputs.EnvFiles, func(name string) bool { return !filepath.IsLocal(name) })
 
 	for _, name := range slices.Sorted(maps.Keys(c.services)) {
-		s := c.services[name]
-		if c.isEnabled(s) {
-			o.addService(c, name, s)
-		}
+		o.addService(c, name, c.services[name])
 	}
+	o.addFiles(c)
 
 	o.Selected = namedProfiles(c.profiles)
 	o.Profiles = c.projectProfiles()
@@ -100,7 +109,7 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 
 	private := slices.Concat(o.EnvFiles, o.Secrets)
 	o.Paths = slices.DeleteFunc(c.named, func(name string) bool { return slices.Contains(private, name) })
-	for _, list := range []*[]string{&o.Profiles, &o.Inactive, &o.Secrets, &o.Paths, &o.Writable} {
+	for _, list := range []*[]string{&o.Profiles, &o.Inactive, &o.Secrets, &o.Paths, &o.Writable, &o.Inputs, &o.Read} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
@@ -133,18 +142,55 @@ func (o *Outline) addService(c *projectChecker, name string, s *service) {
 	for _, r := range s.values["expose"] {
 		out.Ports = append(out.Ports, Port{Target: parsePort(r).Target})
 	}
-	o.Services = append(o.Services, out)
-
-	for _, r := range s.values["build"] {
-		if _, ok := s.paths["build"]["context"]; !ok {
-			c.named = append(c.named, r.Dir)
+	for _, v := range s.values["networks"] {
+		out.Networks = append(slices.AppendSeq(out.Networks, maps.Keys(v.Fields())), v.Text())
+	}
+	for _, v := range s.values["labels"] {
+		out.Labels = append(out.Labels, v.Text())
+		for key, value := range v.Fields() {
+			out.Labels = append(out.Labels, key+"="+value.Text())
 		}
 	}
 
 	for _, r := range s.paths["volumes"] {
-		m := parseMount(r.Value)
-		if name, isRelative := m.inCheckout(r.Dir); isRelative && !m.readOnly {
-			o.Writable = append(o.Writable, name)
+		o.addMount(parseMount(r.Value), r.Dir)
+	}
+	if !c.isEnabled(s) {
+		o.Disabled = append(o.Disabled, out)
+		return
+	}
+	o.Services = append(o.Services, out)
+
+	for _, r := range s.paths["build"] {
+		o.Inputs = append(o.Inputs, path.Join(r.Dir, r.path))
+	}
+	for _, r := range s.values["build"] {
+		if _, ok := s.paths["build"]["context"]; !ok {
+			c.named = append(c.named, r.Dir)
+			o.Inputs = append(o.Inputs, r.Dir)
+		}
+	}
+}
+
+func (o *Outline) addMount(m mount, dir string) {
+	switch name, isRelative := m.inCheckout(dir); {
+	case !isRelative || path.IsAbs(m.source):
+	case m.readOnly:
+		o.Inputs = append(o.Inputs, name)
+	default:
+		o.Writable = append(o.Writable, name)
+	}
+}
+
+// addFiles adds the compose files, and the volumes that stand for a relative path.
+func (o *Outline) addFiles(c *projectChecker) {
+	for _, f := range c.model.Files {
+		o.Read = append(o.Read, f.File)
+	}
+
+	for _, fields := range mergeVolumes(c.model) {
+		if device, isSet := fields["driver_opts.device"]; isSet {
+			o.addMount(mount{source: device.Text()}, device.Dir)
 		}
 	}
 }
@@ -175,12 +221,20 @@ func parsePort(v deployer.Value) Port {
 		p.Entry = string(entry)
 	}
 
+	p.Public = rebind(v, "", true)
+	p.Local = rebind(v, "127.0.0.1", true)
+	p.Floating = rebind(v, "127.0.0.1", false)
+
+	likely := splitPort(v, v.Expand)
+	p.OnHost = ParsePorts(likely.published + "/" + likely.protocol)
+	p.InContainer = ParsePorts(likely.target + "/" + likely.protocol)
+
 	// A host may give the variables other values.
 	certain := splitPort(v, deployer.MaskVariables)
 	address, _ := netip.ParseAddr(strings.Trim(certain.address, "[]"))
 	p.IsLocal = address.IsLoopback()
 
-	if likely := splitPort(v, v.Expand); strings.EqualFold(cmp.Or(likely.protocol, "tcp"), "tcp") {
+	if strings.EqualFold(cmp.Or(likely.protocol, "tcp"), "tcp") {
 		first, last, _ := strings.Cut(likely.target, "-")
 		p.Target = portNumber(first)
 		p.LastTarget = portNumber(last)
@@ -188,6 +242,60 @@ func parsePort(v deployer.Value) Port {
 		p.IsVariable = strings.Contains(certain.target, "$")
 	}
 	return p
+}
+
+// rebind returns an entry of ports with another address, or with none.
+func rebind(v deployer.Value, address string, keepsPort bool) string {
+	var long map[string]string
+	if v.Node.Decode(&long) == nil && long != nil {
+		long["host_ip"] = address
+		maps.DeleteFunc(long, func(key, value string) bool { return value == "" || (key == "published" && !keepsPort) })
+
+		entry, _ := json.Marshal(long)
+		return string(entry)
+	}
+
+	// The variables stay, unless one has several parts of the entry.
+	parts := splitOutsideVariables(v.Node.Value)
+	if expanded := splitOutsideVariables(v.Text()); len(expanded) != len(parts) {
+		parts = expanded
+	}
+
+	published := ""
+	if len(parts) > 1 && keepsPort {
+		published = parts[len(parts)-2]
+	}
+	return strconv.Quote(strings.TrimLeft(address+":"+published+":"+parts[len(parts)-1], ":"))
+}
+
+// splitOutsideVariables splits a text at its colons, except for those of ${NAME:-DEFAULT}.
+func splitOutsideVariables(text string) (parts []string) {
+	start, depth := 0, 0
+	for i, r := range text {
+		switch {
+		case r == '{':
+			depth++
+		case r == '}':
+			depth--
+		case r == ':' && depth == 0:
+			parts = append(parts, text[start:i])
+			start = i + 1
+		}
+	}
+	return append(parts, text[start:])
+}
+
+// ParsePorts reads FIRST[-LAST][/PROTOCOL]. For other texts, it returns the zero value.
+func ParsePorts(text string) schema.Ports {
+	numbers, name, _ := strings.Cut(text, "/")
+	first, last, _ := strings.Cut(numbers, "-")
+
+	protocol, _ := schema.ParseProtocol(cmp.Or(name, "tcp"))
+	ports := schema.Ports{Protocol: protocol, PortRange: schema.PortRange{First: portNumber(first), Last: portNumber(cmp.Or(last, first))}}
+	if !protocol.HasPorts() || ports.First == 0 || ports.Last < ports.First {
+		return schema.Ports{}
+	}
+	return ports
 }
 
 func cutLast(text string) (before, after string) {

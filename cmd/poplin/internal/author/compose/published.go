@@ -13,6 +13,7 @@ import (
 	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Published is an entry of ports that other hosts may dial.
@@ -30,6 +31,15 @@ type Published struct {
 // ReadPublished returns the ports that the enabled services of a Project publish, except for those on loopback addresses.
 // Variables have their defaults, or the values of a committed .env. It skips invalid files, which CheckProjects reports.
 func ReadPublished(dir string, p *schema.Project, work *clone.WorkTree) []Published {
+	return slices.DeleteFunc(readPublished(dir, p, work), func(port Published) bool { return port.Address.IsLoopback() })
+}
+
+// ReadHostPorts returns the ports that a Project takes on its hosts, at any address.
+func ReadHostPorts(dir string, p *schema.Project, work *clone.WorkTree) []schema.Ports {
+	return lists.Map(readPublished(dir, p, work), func(port Published) schema.Ports { return port.Ports })
+}
+
+func readPublished(dir string, p *schema.Project, work *clone.WorkTree) []Published {
 	c := newProjectChecker(p, work)
 	c.useVariables(os.DirFS(filepath.Join(dir, p.Path)), committedDotEnv(dir, p, work))
 	c.check(dir)
@@ -42,7 +52,7 @@ func ReadPublished(dir string, p *schema.Project, work *clone.WorkTree) []Publis
 		}
 
 		for _, v := range s.values["ports"] {
-			if port, ok := parsePublished(v); ok && !port.Address.IsLoopback() {
+			if port, ok := parsePublished(v); ok {
 				found = append(found, port)
 			}
 		}

@@ -1,5 +1,5 @@
 // Package scaffold writes ordinary documents into the user's directory, for `poplin site add` and `poplin enroll`.
-// It checks them with the other documents first, and changes nothing that a person has written.
+// It checks them with the other documents first, and discards nothing that a person has written.
 package scaffold
 
 import (
@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Change is a set of files that are written together.
@@ -29,6 +30,8 @@ type Change struct {
 type edit struct {
 	path            string
 	former, content []byte
+	// isPrivate says that the file has passwords, so it is neither for git nor for other users.
+	isPrivate bool
 }
 
 // Create adds a file that must not exist, unless it has that content.
@@ -44,14 +47,22 @@ func (c *Change) replace(name string, expected, content []byte) error {
 		return fmt.Errorf("%s exists with other content; edit it, or delete it and repeat the command", filepath.Join(c.Dir, name))
 	}
 
-	c.edits = append(c.edits, edit{name, former, content})
+	c.edits = append(c.edits, edit{path: name, former: former, content: content})
 	return nil
 }
+
+// IgnoreDotEnv has git ignore each file with the name .env.
+func (c *Change) IgnoreDotEnv() error { return c.addLines(".gitignore", ".env") }
 
 var escapePattern = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
 
 // ignore adds paths to a file in the syntax of .gitignore.
 func (c *Change) ignore(file string, paths ...string) error {
+	return c.addLines(file, lists.Map(paths, func(name string) string { return "/" + escapePattern.Replace(name) })...)
+}
+
+// addLines appends the lines that a file lacks.
+func (c *Change) addLines(file string, lines ...string) error {
 	former, err := c.read(file)
 	if err != nil {
 		return err
@@ -59,8 +70,7 @@ func (c *Change) ignore(file string, paths ...string) error {
 
 	content := slices.Clone(former)
 	present := strings.FieldsFunc(string(former), func(r rune) bool { return r == '\n' || r == '\r' })
-	for _, name := range paths {
-		line := "/" + escapePattern.Replace(name)
+	for _, line := range lines {
 		if slices.Contains(present, line) {
 			continue
 		}
@@ -76,7 +86,7 @@ func (c *Change) ignore(file string, paths ...string) error {
 	}
 
 	if len(content) > len(former) {
-		c.edits = append(c.edits, edit{file, former, content})
+		c.edits = append(c.edits, edit{path: file, former: former, content: content})
 	}
 	return nil
 }
@@ -115,7 +125,7 @@ func (c *Change) Write(ctx context.Context, out io.Writer, check func() error) e
 			return errors.Join(err, undo(root, c.edits[:i]))
 		}
 		lines = append(lines, verb+" "+filepath.Join(c.Dir, e.path))
-		if isIgnored(ctx, c.Dir, e.path) {
+		if !e.isPrivate && isIgnored(ctx, c.Dir, e.path) {
 			c.note("Warning: git ignores %s, so hosts would not get it; commit it with `git add --force`", filepath.Join(c.Dir, e.path))
 		}
 	}
@@ -133,22 +143,28 @@ func (c *Change) Write(ctx context.Context, out io.Writer, check func() error) e
 func (e edit) apply(root *os.Root) (verb string, err error) {
 	switch {
 	case e.former == nil:
-		return "Created", put(root, e.path, e.content)
+		return "Created", e.put(root, e.content)
 	case bytes.Equal(e.former, e.content):
 		return "Kept", nil
 	}
-	return "Extended", put(root, e.path, e.content)
+	return "Extended", e.put(root, e.content)
 }
 
 // put replaces a file as a whole, so that a full disk does not cut it short.
-func put(root *os.Root, name string, content []byte) error {
+func (e edit) put(root *os.Root, content []byte) error {
+	name := e.path
+	mode := fs.FileMode(0o644)
+	if e.isPrivate {
+		mode = 0o600
+	}
+
 	if err := root.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return err
 	}
 
 	temporary := fmt.Sprintf("%s.%d.new", name, os.Getpid())
 	defer root.Remove(temporary)
-	if err := root.WriteFile(temporary, content, 0o644); err != nil {
+	if err := root.WriteFile(temporary, content, mode); err != nil {
 		return err
 	}
 	return root.Rename(temporary, name)
@@ -160,7 +176,7 @@ func undo(root *os.Root, edits []edit) (err error) {
 		case e.former == nil:
 			err = errors.Join(err, root.Remove(e.path))
 		case !bytes.Equal(e.former, e.content):
-			err = errors.Join(err, put(root, e.path, e.former))
+			err = errors.Join(err, e.put(root, e.former))
 		}
 	}
 	return err

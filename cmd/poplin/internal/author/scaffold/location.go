@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -28,6 +30,20 @@ type location struct {
 
 // isInPlace reports whether a Project can have that directory as its path.
 func (l location) isInPlace() bool { return l.inTree != "" && l.inTree != "." }
+
+// isInRepository reports whether a commit of the documents can have the user's own files.
+func (l location) isInRepository() bool { return l.inTree != "" }
+
+// namesInRepository returns the regular files in the directory, or none if it is outside of the documents.
+func (l location) namesInRepository() (names []string) {
+	entries, _ := os.ReadDir(l.dir) // the compose files were read from it
+	for _, entry := range entries {
+		if l.isInRepository() && entry.Type().IsRegular() {
+			names = append(names, entry.Name())
+		}
+	}
+	return names
+}
 
 func (l location) has(name string) bool {
 	return durable.HasEntry(filepath.Join(l.dir, name))
@@ -101,22 +117,26 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
 		w.project.Decrypt = true
 	}
 
-	var ignored []string
 	isOffered := false
 	for _, name := range slices.Concat(w.outline.EnvFiles, w.outline.Secrets) {
-		if l.isInPlace() && l.lists(ctx, name) {
-			w.note("Warning: git tracks %s, so it should have no passwords", filepath.Join(w.Dir, l.inTree, name))
-			continue
+		if l.isInRepository() && l.lists(ctx, name) {
+			w.checkTracked(l, name)
+			if l.isInPlace() {
+				continue
+			}
 		}
 
-		ignored = append(ignored, path.Join(w.project.Path, name))
-		if !l.has(name) {
-			continue
-		}
-
+		w.ignored = append(w.ignored, path.Join(w.project.Path, name))
 		file := filepath.Join(l.dir, name)
+
+		switch {
+		case name == ".env" && w.dotEnvFile != "":
+			file = w.dotEnvFile
+		case !l.has(name):
+			continue
+		}
 		if target := w.relative(file); target != "" {
-			ignored = append(ignored, target)
+			w.ignored = append(w.ignored, target)
 		}
 
 		encrypted := path.Join(w.project.Path, cmp.Or(w.outline.Decrypted[name], sops.EncryptedName(name)))
@@ -126,20 +146,42 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
 		case w.Encrypt != nil:
 			w.toEncrypt[encrypted] = file
 		default:
+			w.hostFiles = append(w.hostFiles, name)
 			w.noteCopy(name, file)
 			isOffered = true
 		}
 	}
+
 	if isOffered {
 		w.note("Or repeat this command with --encrypt: then git has the passwords, encrypted, and hosts get them from there.")
 	}
+	w.ignoreOtherEnvFiles(l)
+	return nil
+}
 
-	for _, name := range w.outline.Writable {
-		if l.isInPlace() && l.lists(ctx, name, "--others", "--exclude-standard") {
-			w.note("Warning: a container can write to %s. If that has data, list it in .gitignore", filepath.Join(w.Dir, l.inTree, name))
+// checkTracked refuses an env file or a secret that git tracks, if it has passwords.
+func (w *siteWriter) checkTracked(l location, name string) {
+	file := filepath.Join(w.Dir, l.inTree, name)
+
+	if names := lists.Without(passwordsIn(file), w.project.Secrets.Public); len(names) > 0 {
+		w.need("git tracks %s, which has %s; run `%s`, and change the passwords that were pushed",
+			file, strings.Join(names, ", "), text.Command("git rm --cached %s", file))
+		return
+	}
+	w.note("Warning: git tracks %s, so it should have no passwords", file)
+}
+
+// otherEnvName matches .env.production and db.env.
+var otherEnvName = regexp.MustCompile(`^\.env\b|\.env$`)
+
+// ignoreOtherEnvFiles has git ignore the env files with passwords that are beside the compose file, although it does not name them.
+func (w *siteWriter) ignoreOtherEnvFiles(l location) {
+	for _, name := range lists.Without(l.namesInRepository(), w.outline.EnvFiles) {
+		if otherEnvName.MatchString(name) && sops.PlainName(name) == "" && len(passwordsIn(filepath.Join(l.dir, name))) > 0 {
+			w.ignored = append(w.ignored, path.Join(l.inTree, name))
+			w.note("%s has passwords, so git ignores it.", filepath.Join(w.Dir, l.inTree, name))
 		}
 	}
-	return w.ignore(".gitignore", ignored...)
 }
 
 // noteCopy says how a file of this machine gets to the host.

@@ -1,7 +1,8 @@
 package scaffold
 
 import (
-	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -10,23 +11,18 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// portsFile is the format of the compose file that takes the port of a site off the host.
+// portsFile is the head of the compose file that closes ports.
 const portsFile = `# Visitors come through Poplin's proxy. A published port would let them past HTTPS and passwords.
-# This list replaces the service's ports in the other files.
+# Each list replaces the service's ports in the other files. To open a port, repeat 'poplin site add' with --publish PORT.
 services:
-  %q:
-    ports: %s
-    expose: ["%[3]d"]
-    labels: {` + deploy.ProxyOnlyLabel + `%[3]d: "true"} # hosts refuse to publish that port
 `
 
-// guardFile is the format of that file for a port that is not published yet.
-const guardFile = `# Hosts refuse to publish this port, because it would let visitors past the site's password.
-services:
-  %q:
-    labels: {` + deploy.ProxyOnlyLabel + `%d: "true"}
+// guardLines is the format of the lines for the service of the site.
+const guardLines = `    expose: ["%[1]d"]
+    labels: {` + deploy.ProxyOnlyLabel + `%[1]d: "true"} # hosts refuse to publish that port
 `
 
 // isNoHTTP reports whether a port is known for SSH, mail, DNS, TLS or a database.
@@ -95,74 +91,132 @@ func (w *siteWriter) profilesHint() string {
 	return fmt.Sprintf("\nThese profiles are off: %s. To use one, add it to %s", quoteAll(w.outline.Inactive), setting)
 }
 
-// closePorts takes the port of the site, and those that the proxy needs, off the host. The user's files stay as they are.
-func (w *siteWriter) closePorts() error {
-	bypasses, err := w.bypasses()
+// checkHostNetwork refuses the services whose ports no compose file can close, and which no policy restricts.
+func (w *siteWriter) checkHostNetwork() (err error) {
+	for _, s := range w.outline.Services {
+		if s.NetworkMode == "host" && s.Name != w.Service && w.former == nil && !slices.Contains(w.Publish, s.Name) {
+			err = errors.Join(err, fmt.Errorf("%s has network_mode: host, so it listens on the host's addresses, and reaches each site "+
+				"there past its password; remove that, or add --publish %[1]s", s.Name))
+		}
+	}
+	return err
+}
+
+// closePorts takes the port of the site, and those that the proxy needs, off the host. It binds the other ports of a new project
+// to loopback. The user's files stay as they are.
+func (w *siteWriter) closePorts(ctx context.Context) error {
+	closed, err := w.portsToClose()
 	if err != nil {
 		return err
 	}
-	hasProxy := slices.ContainsFunc(w.proxyNodes(), func(node string) bool { return slices.Contains(w.project.Nodes, node) })
+	if err := w.findOpened(closed); err != nil {
+		return err
+	}
 
-	var kept, closed []string
+	taken := w.takenPorts(ctx)
+	var content string
+	for _, s := range slices.Concat(w.outline.Services, w.outline.Disabled) {
+		lines := w.portsLine(s, closed, taken)
+		if s.Name == w.Service && (len(closed) > 0 || w.needsGuard()) {
+			lines += fmt.Sprintf(guardLines, w.Port)
+		}
+		if lines != "" {
+			content += fmt.Sprintf("  %q:\n%s", s.Name, lines)
+		}
+	}
+
+	if len(closed) > 0 {
+		entries := lists.Map(closed, func(p compose.Port) string { return p.Entry })
+		w.note("%s no longer publishes %s on the host, because visitors come through the proxy.", w.Service, strings.Join(entries, ", "))
+	}
+	if err := w.reopenPorts(); err != nil || content == "" {
+		return err
+	}
+
+	if strings.Contains(content, "ports:") {
+		w.note("From now on, change these ports in %s, or open one with --publish PORT.", w.portsFileName())
+	}
+	w.project.Files = append(slices.Clone(w.outline.Files), w.portsFileName())
+	return w.Create(schema.File{Path: path.Join(w.project.Path, w.portsFileName()), Content: []byte(portsFile + content)})
+}
+
+// portsToClose returns the entries of the site's service that lead past the proxy, or that have one of its ports.
+func (w *siteWriter) portsToClose() ([]compose.Port, error) {
+	closed, err := w.bypasses()
+	if err != nil || !slices.ContainsFunc(w.proxyNodes(), func(node string) bool { return slices.Contains(w.project.Nodes, node) }) {
+		return closed, err
+	}
+
 	for _, s := range w.outline.Services {
 		for _, p := range s.Ports {
-			isOwn := s.Name == w.Service
-			collides := hasProxy && (p.Published == 80 || p.Published == 443)
-
 			switch {
-			case !p.IsPublished:
-			case isOwn && (collides || slices.Contains(bypasses, p)):
-				closed = append(closed, p.Entry)
-			case collides:
-				return fmt.Errorf("%s publishes port %d, which Poplin's proxy has on that host; remove the port, or serve the site with "+
-					"--service %[1]s", s.Name, p.Published)
+			case p.Published != 80 && p.Published != 443:
+			case s.Name == w.Service:
+				closed = lists.AppendNew(closed, p)
 			default:
-				if isOwn {
-					kept = append(kept, p.Entry)
-				}
-				if !p.IsLocal {
-					w.note("Warning: %s still publishes %s on the host, past the proxy's HTTPS and passwords", s.Name, p.Entry)
-				}
+				return nil, fmt.Errorf("%s publishes port %d, which Poplin's proxy has on that host; remove the port, or serve the site "+
+					"with --service %[1]s", s.Name, p.Published)
 			}
 		}
 	}
-	if len(closed) == 0 {
-		return w.guardPort()
-	}
-
-	ports := "!reset []"
-	if len(kept) > 0 {
-		ports = "!override [" + strings.Join(kept, ", ") + "]"
-	}
-
-	w.note("%s no longer publishes %s on the host, because visitors come through the proxy.", w.Service, strings.Join(closed, ", "))
-	w.note("From now on, change its ports in %s: those in the other files have no effect.", w.portsFileName())
-	return w.addPortsFile(fmt.Appendf(nil, portsFile, w.Service, ports, w.Port))
+	return closed, nil
 }
 
-// guardPort keeps later commits from publishing the port of a site with a password.
-func (w *siteWriter) guardPort() error {
-	if len(w.Users) == 0 || slices.Contains(w.outline.Files, w.portsFileName()) {
-		return nil
+// portsLine returns the line that replaces the ports of a service, or "" if they stay. taken are the host's ports that others have.
+func (w *siteWriter) portsLine(s compose.Service, closed []compose.Port, taken []schema.Ports) string {
+	var before, after, bound []string
+
+	for _, p := range lists.Filter(s.Ports, func(p compose.Port) bool { return p.IsPublished }) {
+		before = lists.AppendNew(before, p.Entry)
+		entry := p.Entry
+
+		switch isOpened := slices.Contains(w.opened[s.Name], p); {
+		case s.Name == w.Service && slices.Contains(closed, p):
+			continue
+		case w.former != nil: // it may have clients
+			if !p.IsLocal && !isOpened && !w.hasFirewallEntry(p.OnHost) {
+				w.note("Warning: %s still publishes %s on the host, past the proxy's HTTPS and passwords", s.Name, p.Entry)
+			}
+		case isOpened:
+			entry = p.Public
+		case slices.ContainsFunc(taken, func(other schema.Ports) bool { return overlap(other, p.OnHost) }):
+			entry = p.Floating
+			bound = lists.AppendNew(bound, p.Entry+" (at a random port, because that one is taken)")
+		case !p.IsLocal:
+			entry = p.Local
+			bound = lists.AppendNew(bound, p.Entry)
+		}
+		after = lists.AppendNew(after, entry)
 	}
 
-	if w.former != nil {
-		if document, _ := w.read(w.former.Meta.Place.File); !bytes.Equal(document, projectDocument(w.former)) {
-			w.note(`Give %s the label %s%d: "true", so that no commit can publish it past the password.`, w.Service, deploy.ProxyOnlyLabel, w.Port)
-			return nil
-		}
+	if len(bound) > 0 && slices.ContainsFunc(w.outline.Services, func(enabled compose.Service) bool { return enabled.Name == s.Name }) {
+		w.note("%s publishes %s only at 127.0.0.1.", s.Name, strings.Join(bound, ", "))
 	}
-	return w.addPortsFile(fmt.Appendf(nil, guardFile, w.Service, w.Port))
+
+	switch {
+	case slices.Equal(before, after):
+		return ""
+	case len(after) == 0:
+		return "    ports: !reset []\n"
+	}
+	return "    ports: !override [" + strings.Join(after, ", ") + "]\n"
+}
+
+// needsGuard reports whether the port of a site with a password lacks the label that keeps later commits from publishing it.
+func (w *siteWriter) needsGuard() bool {
+	if len(w.Users) == 0 || slices.Contains(w.outline.Files, w.portsFileName()) {
+		return false
+	}
+
+	if w.isProjectEdited() {
+		w.note(`Give %s the label %s%d: "true", so that no commit can publish it past the password.`, w.Service, deploy.ProxyOnlyLabel, w.Port)
+		return false
+	}
+	return true
 }
 
 func (w *siteWriter) portsFileName() string {
 	return fmt.Sprintf("poplin.%s-%d.yaml", labelOf(w.Service), w.Port)
-}
-
-// addPortsFile gives the project one more compose file, which overrides the user's.
-func (w *siteWriter) addPortsFile(content []byte) error {
-	w.project.Files = append(slices.Clone(w.outline.Files), w.portsFileName())
-	return w.Create(schema.File{Path: path.Join(w.project.Path, w.portsFileName()), Content: content})
 }
 
 func (w *siteWriter) service() compose.Service {

@@ -1,6 +1,7 @@
 package scaffold
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,10 +11,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
@@ -43,7 +44,16 @@ func (w *siteWriter) readProject(ctx context.Context) error {
 
 	w.nameProject(l)
 	if !l.isInPlace() {
-		if err := w.copyFiles(l); err != nil {
+		w.project.Path = path.Join(composeFolder, w.project.NameOnHost())
+	}
+
+	if err := w.movePasswords(ctx, l); err != nil {
+		return err
+	}
+	data := w.keepData(ctx, l)
+
+	if !l.isInPlace() {
+		if err := w.copyFiles(l, data); err != nil {
 			return err
 		}
 	}
@@ -54,10 +64,13 @@ func (w *siteWriter) readProject(ctx context.Context) error {
 	if err := w.findFormer(ctx); err != nil {
 		return err
 	}
-	if err := w.chooseNode(); err != nil {
+	w.chooseNode()
+
+	if err := w.keepSecrets(ctx, l); err != nil {
 		return err
 	}
-	return w.keepSecrets(ctx, l)
+	w.noteData(l, data)
+	return w.ignore(".gitignore", w.ignored...)
 }
 
 // readSource reads the user's files, or those that COMPOSE_FILE puts in their place.
@@ -112,9 +125,8 @@ func (w *siteWriter) nameProject(l location) {
 	}
 }
 
-// copyFiles copies compose files that need no others. Only the user can tell settings, which belong into git, from data.
-func (w *siteWriter) copyFiles(l location) error {
-	w.project.Path = path.Join(composeFolder, w.project.NameOnHost())
+// copyFiles copies compose files that need no others, except for data. Only the user can tell which of the others belong into git.
+func (w *siteWriter) copyFiles(l location, data []string) error {
 	target := filepath.Join(w.Dir, w.project.Path)
 
 	// Equal files may be another installation, with its own data and passwords.
@@ -124,9 +136,9 @@ func (w *siteWriter) copyFiles(l location) error {
 		return errTaken
 	}
 
-	if used := slices.DeleteFunc(slices.Clone(w.outline.Paths), func(name string) bool { return !l.has(name) }); len(used) > 0 {
-		return fmt.Errorf("the compose file uses other files beside it: %s\n"+
-			"Make the directory %s, copy it there with those that belong into git, but no data, and use --compose %[2]s",
+	if used := lists.Filter(lists.Without(w.outline.Paths, data), l.has); len(used) > 0 {
+		w.need("the compose file uses other files beside it: %s\n"+
+			"Make the directory %s, copy it there with those, and use --compose %[2]s",
 			quoteAll(used), target)
 	}
 
@@ -135,6 +147,10 @@ func (w *siteWriter) copyFiles(l location) error {
 		if err != nil {
 			return err
 		}
+		if rewritten := w.rewritten[name]; rewritten != nil {
+			content = rewritten
+		}
+
 		if w.Create(schema.File{Path: path.Join(w.project.Path, name), Content: content}) != nil {
 			return errTaken
 		}
@@ -191,13 +207,12 @@ func (w *siteWriter) findFormer(ctx context.Context) error {
 }
 
 // chooseNode never guesses among nodes, because the data of a project stays where it first ran.
-func (w *siteWriter) chooseNode() error {
+func (w *siteWriter) chooseNode() {
 	if w.former != nil {
 		if w.Node != "" && !slices.Contains(w.former.Nodes, w.Node) {
-			return fmt.Errorf("--node: the Project at %s does not run on %s; for a second one, add --project NAME",
-				w.former.Meta.Place, w.Node)
+			w.need("--node: the Project at %s does not run on %s; for a second one, add --project NAME", w.former.Meta.Place, w.Node)
 		}
-		return nil
+		return
 	}
 
 	var names []string
@@ -211,11 +226,10 @@ func (w *siteWriter) chooseNode() error {
 		w.Node = names[0]
 	}
 	if w.Node == "" || (len(names) > 0 && !slices.Contains(names, w.Node)) {
-		return fmt.Errorf("--node must name the node that runs the project and keeps its data; the Nodes are: %s", strings.Join(names, ", "))
+		w.need("--node must name the node that runs the project and keeps its data; the Nodes are: %s", strings.Join(names, ", "))
 	}
 
 	w.project.Nodes = []string{w.Node}
-	return nil
 }
 
 // addProject writes the Project. It extends a former one only if that is still as this package wrote it.
@@ -227,10 +241,12 @@ func (w *siteWriter) addProject() error {
 		p.Pods = append(slices.Clone(p.Pods), w.Service)
 	}
 
+	isSame := w.requireHostFiles()
+
 	switch {
 	case w.former == nil:
 		return w.Create(schema.File{Path: path.Join("projects", p.Meta.Name.Name+".yaml"), Content: projectDocument(p)})
-	case slices.Equal(p.Pods, w.former.Pods) && slices.Equal(p.Files, w.former.Files) && p.Decrypt == w.former.Decrypt:
+	case isSame && slices.Equal(p.Pods, w.former.Pods) && slices.Equal(p.Files, w.former.Files) && p.Decrypt == w.former.Decrypt:
 		return nil
 	case w.replace(p.Meta.Place.File, projectDocument(w.former), projectDocument(p)) == nil:
 		return nil
@@ -243,6 +259,42 @@ func (w *siteWriter) addProject() error {
 		w.Service, w.Port, p.Path)
 }
 
+// requireHostFiles has hosts refuse the Project until they have the files that stay out of git.
+// It reports whether the document of a former Project stays as it is.
+func (w *siteWriter) requireHostFiles() (isSame bool) {
+	p := &w.project
+	former := p.Secrets.HostFiles
+
+	names := slices.DeleteFunc(slices.Clone(former), func(name string) bool {
+		return w.toEncrypt[path.Join(p.Path, sops.EncryptedName(name))] != ""
+	})
+	names = lists.AppendNew(names, w.hostFiles...)
+
+	switch {
+	case slices.Equal(names, former):
+		return true
+	case w.isProjectEdited():
+		if len(w.hostFiles) > 0 {
+			w.note("Give the Project the annotation `%s: %q`, so that no host runs it without these files.",
+				schema.HostFilesAnnotation, strings.Join(names, ","))
+		}
+		return true
+	default:
+		p.Secrets.HostFiles = names
+		return false
+	}
+}
+
+// isProjectEdited reports whether a person has written or changed the Project.
+func (w *siteWriter) isProjectEdited() bool {
+	if w.former == nil {
+		return false
+	}
+
+	document, _ := w.read(w.former.Meta.Place.File) // readCluster has read it
+	return !bytes.Equal(document, projectDocument(w.former))
+}
+
 // noteProfiles says which services hosts may not start. A former Project keeps its profiles: the local .env may be for development.
 func (w *siteWriter) noteProfiles() {
 	if len(w.outline.Inactive) > 0 {
@@ -253,28 +305,4 @@ func (w *siteWriter) noteProfiles() {
 		w.note("The Project has no spec.profiles, so hosts select %s only if their .env has that in COMPOSE_PROFILES.",
 			quoteAll(w.outline.Selected))
 	}
-}
-
-func projectDocument(p *schema.Project) []byte {
-	out := fmt.Appendf(nil, "apiVersion: poplin/v1alpha1\nkind: Project\nmetadata: {name: %q}\nspec:\n", p.Meta.Name.Name)
-	out = fmt.Appendf(out, "  path: %q\n", p.Path)
-	if len(p.Files) > 0 {
-		out = fmt.Appendf(out, "  files: [%s]\n", quoteAll(p.Files))
-	}
-	if len(p.Profiles) > 0 {
-		out = fmt.Appendf(out, "  profiles: [%s] # in place of COMPOSE_PROFILES\n", quoteAll(p.Profiles))
-	}
-	if p.ComposeName != "" {
-		out = fmt.Appendf(out, "  composeName: %q\n", p.ComposeName)
-	}
-	if p.Decrypt {
-		out = append(out, "  decrypt: true # .sops.env becomes .env on the host\n"...)
-	}
-
-	out = fmt.Appendf(out, "  nodeName: %s # the data stays on this host\n", quoteAll(p.Nodes))
-	return fmt.Appendf(out, "  pods: [%s] # the services that join Poplin's network\n", quoteAll(p.Pods))
-}
-
-func quoteAll(values []string) string {
-	return strings.Join(lists.Map(values, strconv.Quote), ", ")
 }

@@ -1,6 +1,7 @@
 package scaffold
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -23,43 +24,6 @@ import (
 	"github.com/poplin-net/poplin/schema/source"
 )
 
-// The documents of a site, as formats.
-const (
-	siteDocuments = `apiVersion: v1
-kind: Service
-metadata: {name: %[1]q, namespace: %[2]q}
-spec:
-  selector: {com.docker.compose.project: %[3]q, com.docker.compose.service: %[4]q}
-  ports: [{port: %[5]d}]
----
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata:
-  name: %[1]q
-  namespace: %[2]q
-%[6]sspec:
-  ingressClassName: %[7]q
-  tls: [{hosts: [%[8]q]}]
-  rules:
-  - host: %[8]q
-    http:
-      paths:
-      - {path: /, pathType: Prefix, backend: {service: {name: %[1]q, port: {number: %[5]d}}}}
-`
-	passwordAnnotations = `  annotations:
-    nginx.ingress.kubernetes.io/auth-type: basic
-    nginx.ingress.kubernetes.io/auth-secret: %q
-`
-	passwordDocument = `---
-apiVersion: v1
-kind: Secret
-metadata: {name: %q, namespace: %q}
-stringData:
-  auth: | # a line for each user, as htpasswd -nB prints it
-    %s
-`
-)
-
 // Site is a web site that a service of a compose project serves. Host is required. Without Compose, the site must exist
 // and have a password, and only gets the Users.
 type Site struct {
@@ -69,6 +33,8 @@ type Site struct {
 
 	Project, Node, Service string
 	Port                   uint16
+	// Publish has the ports of the host that stay open to everybody, and the services that may use the host's network.
+	Publish []string
 
 	// Login is the destination of ssh for some node, or "". Sudo says that it is not root. Both are only for advice.
 	Login string
@@ -94,6 +60,16 @@ type siteWriter struct {
 	former  *schema.Project // nil if the project is new
 	outline compose.Outline
 	dotEnv  []byte // of the user's directory
+	// rewritten has the compose files from which passwords were taken, by their paths in the user's directory.
+	rewritten map[string][]byte
+	// dotEnvFile is the .env that has got these passwords, or "".
+	dotEnvFile string
+	// ignored are the new paths for .gitignore, and hostFiles those that the user must copy to the host.
+	ignored, hostFiles []string
+	// opened has the entries that Publish names, by service.
+	opened map[string][]compose.Port
+	// missing is what the user must add or choose. It is reported together.
+	missing []error
 	// toEncrypt is the argument of Encrypt.
 	toEncrypt map[string]string
 
@@ -114,8 +90,8 @@ func (s Site) Add(ctx context.Context, dir string, out io.Writer) error {
 	}
 
 	steps := []func() error{
-		w.readCluster, func() error { return w.readProject(ctx) },
-		w.chooseService, w.checkOtherNames, w.closePorts, w.addProject, w.addRoute,
+		w.readCluster, func() error { return w.readInputs(ctx) },
+		w.checkOtherNames, func() error { return w.closePorts(ctx) }, w.openFirewall, w.addProject, w.addPolicy, w.addRoute,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -127,6 +103,20 @@ func (s Site) Add(ctx context.Context, dir string, out io.Writer) error {
 		return err
 	}
 	return w.Encrypt(w.toEncrypt)
+}
+
+// readInputs reads the project, and reports all that is missing in it, in the cluster and in the flags.
+func (w *siteWriter) readInputs(ctx context.Context) error {
+	err := w.readProject(ctx)
+	if err == nil {
+		err = errors.Join(w.chooseService(), w.checkHostNetwork())
+	}
+	return errors.Join(append(w.missing, err)...)
+}
+
+// need records something that is missing.
+func (w *siteWriter) need(format string, args ...any) {
+	w.missing = append(w.missing, fmt.Errorf(format, args...))
 }
 
 var userName = regexp.MustCompile(`^\w[\w.@+-]*$`)
@@ -175,7 +165,7 @@ func (w *siteWriter) readCluster() (err error) {
 
 	cluster := w.config.Cluster
 	if !slices.Contains(cluster.RuntimePods, "docker") {
-		return fmt.Errorf("%s: the Cluster does not allow Docker's containers; add `runtimePods: [docker]` to its spec", cluster.Place)
+		w.need("%s: the Cluster does not allow Docker's containers; add `runtimePods: [docker]` to its spec", cluster.Place)
 	}
 
 	for _, class := range cluster.Ingress.Classes {
@@ -184,8 +174,15 @@ func (w *siteWriter) readCluster() (err error) {
 		}
 	}
 	if w.class == "" {
-		return fmt.Errorf("%s: the Cluster has no default ingress class; see \"Switch it on\" in docs/guides/ingress.md, "+
-			"or start with `poplin init --ingress`", cluster.Place)
+		w.need("%s: the Cluster has no default ingress class; add this to its spec, which accepts the terms of Let's Encrypt:\n"+
+			`  ingress: {classes: [{name: poplin, default: true}], acme: {server: %q}}`, cluster.Place, LetsEncrypt)
+	}
+	if len(w.proxyNodes()) == 0 {
+		w.need("no node runs a proxy; give the Nodes that take visitors `labels: {ingress: public}`, and save this as proxy.yaml:\n%s",
+			strings.TrimSpace(ProxyDocument(cmp.Or(w.class, "poplin"))))
+	}
+	if len(w.missing) > 0 && len(w.config.Projects) == 0 {
+		w.need("%s", needsDeployer)
 	}
 
 	for _, r := range w.config.Routes {
@@ -195,6 +192,8 @@ func (w *siteWriter) readCluster() (err error) {
 	}
 	return nil
 }
+
+const needsDeployer = "The host must follow a git repository with signed commits, and run the deployer: `poplin sync setup --deploy`"
 
 func (w *siteWriter) siteFile() string { return path.Join("sites", w.Host+".yaml") }
 
@@ -246,10 +245,9 @@ func (w *siteWriter) addRoute() error {
 	}
 
 	w.note("https://%s/ will lead %s to port %d of %s on %s.", w.Host, visitors, w.Port, w.Service, strings.Join(w.project.Nodes, ", "))
-	if proxies := w.proxyNodes(); len(proxies) > 0 {
-		w.note("Point that name to %s in DNS. Then commit and push.", strings.Join(proxies, ", "))
-	} else {
-		w.note("Warning: no node runs a proxy of the class %s; see \"Switch it on\" in docs/guides/ingress.md", w.class)
+	w.note("Point that name to %s in DNS. Then commit and push.", strings.Join(w.proxyNodes(), ", "))
+	if len(w.config.Projects) == 0 {
+		w.note("%s", needsDeployer)
 	}
 	return nil
 }

@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -78,7 +75,7 @@ func (w *siteWriter) extendSecret(secret *schema.Secret) error {
 	if end == 0 {
 		return fmt.Errorf("the Secret at %s has no block `auth: |`; %s", secret.Meta.Place, useHtpasswd)
 	}
-	if info, err := os.Lstat(filepath.Join(w.Dir, file)); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+	if w.isLink(file) {
 		return fmt.Errorf("%s is a link; %s", file, useHtpasswd)
 	}
 

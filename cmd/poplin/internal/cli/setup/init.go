@@ -88,7 +88,7 @@ func (f *initFlags) register(c *cobra.Command) {
 			"Whoever starts a container can join any Service")
 	c.Flags().BoolVar(&f.mesh, "mesh", false, "start a mesh across sites, with this host as its relay")
 	c.Flags().BoolVar(&f.ingress, "ingress", false, "serve web sites from Docker's containers, instead of hello (default with --host)")
-	c.Flags().StringVar(&f.acmeServer, "acme-server", letsEncrypt, "with --ingress, the `URL` of the authority that issues certificates")
+	c.Flags().StringVar(&f.acmeServer, "acme-server", scaffold.LetsEncrypt, "with --ingress, the `URL` of the authority that issues certificates")
 	c.Flags().StringVar(&f.stateDir, "state-dir", cmdutil.DefaultStateDir,
 		"directory for persistent state, in which --mesh creates the host's key")
 	_ = c.RegisterFlagCompletionFunc("runtime-pods", cobra.FixedCompletions(initEngines(), cobra.ShellCompDirectiveNoFileComp)) // it exists
@@ -203,6 +203,12 @@ func writeFirstDocuments(c *cobra.Command, dir string, files []schema.File) erro
 	change := scaffold.Change{Dir: dir}
 	for _, file := range files {
 		if err := change.Create(file); err != nil {
+			return err
+		}
+	}
+
+	if dir != cmdutil.DefaultConfig { // that of a host is in no repository
+		if err := change.IgnoreDotEnv(); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
@@ -129,7 +130,7 @@ func (d *initDraft) parse(files []schema.File) (diagnostics schema.Diagnostics) 
 func (f *initFlags) render(d initDraft, overlay string) []schema.File {
 	workload := schema.File{Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, d.nodes[max(d.self, 0)].Meta.Name.Name)}
 	if f.ingress {
-		workload = schema.File{Path: "proxy.yaml", Content: []byte(initProxy)}
+		workload = schema.File{Path: "proxy.yaml", Content: []byte(scaffold.ProxyDocument("poplin"))}
 	}
 	return []schema.File{f.renderCluster(d, overlay), workload}
 }

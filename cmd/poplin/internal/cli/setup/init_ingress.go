@@ -8,8 +8,6 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
-
 // What --ingress adds to the first documents.
 const (
 	initIngress = `  ingress:
@@ -17,18 +15,6 @@ const (
     acme: {server: %q}
 `
 	initIngressLabel = ", labels: {ingress: public}"
-	initProxy        = `# Runs the proxy for web sites on each Node with the label ingress: public.
-apiVersion: v1
-kind: Pod
-metadata: {name: proxy, namespace: ingress, labels: {poplin/ingress-class: poplin}}
-spec:
-  nodeSelector: {ingress: public}
-  containers:
-  - name: proxy
-    ports:
-    - {name: http, containerPort: 80, hostPort: 80}
-    - {name: https, containerPort: 443, hostPort: 443}
-`
 )
 
 // optionalSettings returns the lines of the Cluster that flags add.
