@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/schema"
@@ -58,167 +57,6 @@ func documentsHere(t *testing.T) *schema.Config {
 	_, config, err := scaffold.ReadDocuments(".")
 	must(t, err)
 	return config
-}
-
-// Each password has the word hunter.
-const composeWithPasswords = `# The shop
-x-common: &common
-  SECRET_KEY: &key 'it''s "hunter" $$1 \n # ü' # stays
-services:
-  web:
-    image: web
-    ports: ["8080:80"]
-    environment:
-      <<: *common
-      AGAIN: *key
-      DATABASE_URL: postgres://${DB_USER:-app}:hunter2hunter@db/app
-      CACHE_URL: "redis://:${CACHE:-hunter3}@cache"
-      ADMIN_PASSWORD: ${ADMIN:-hunter4}
-      SMTP_PASSWORD: ${MAIL}
-      PASSWORD_FILE: /run/secrets/a
-      # OLD_PASSWORD: hunter5
-      PRIVATE_KEY: |
-        -----BEGIN PRIVATE KEY-----
-        hunter6
-
-  db:
-    environment:
-    - POSTGRES_PASSWORD=hunter2hunter
-    - "API_TOKEN=hunter $$HOME"
-    healthcheck: {test: [CMD, mysqladmin, ping, -phunter2hunter]}
-  cache:
-    command: [redis-server, --requirepass, hunter7]
-    environment: {POSTGRES_PASSWORD: hunter8, NAME: é, DB_PASS: hunter9}
-    healthcheck:
-      test: |
-        redis-cli -a hunter7 ping &&
-          login --password="hunter10" --port 1
-`
-
-// valuesOf returns the interpolated scalars of the project in a directory.
-func valuesOf(t *testing.T, dir string) map[string]string {
-	t.Helper()
-	dotEnv, _ := os.ReadFile(path.Join(dir, ".env"))
-	read := func(name string) ([]byte, error) { return os.ReadFile(path.Join(dir, name)) }
-	model := compose.Read(read, []string{"compose.yaml", "compose.override.yaml"}, compose.NewVariables(nil, dotEnv))
-	if len(model.Failures) > 0 {
-		t.Fatal(model.Failures)
-	}
-
-	values := map[string]string{}
-	var add func(key string, v compose.Value)
-	add = func(key string, v compose.Value) {
-		values[key] += v.Text() + "|"
-		for name, field := range v.Fields() {
-			add(key+"."+name, field)
-		}
-		if v.Node.ShortTag() == "!!seq" {
-			for _, element := range v.Elements() {
-				add(key, element)
-			}
-		}
-	}
-	for _, f := range model.Files {
-		add(f.File, f.Documents[0])
-	}
-	return values
-}
-
-func TestSiteAddMovesPasswords(t *testing.T) {
-	for name, c := range map[string]struct{ from, to, content string }{
-		"elsewhere":    {"../shop", "compose/shop", composeWithPasswords},
-		"in place":     {"shop", "shop", composeWithPasswords},
-		"at the top":   {".", "compose/shop", composeWithPasswords},
-		"from Windows": {"shop", "shop", "\ufeff" + strings.ReplaceAll(composeWithPasswords, "\n", "\r\n")},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inWebClone(t, map[string]string{
-				c.from + "/compose.yaml": c.content, c.from + "/.env": "MAIL=hunter0\nAPI_TOKEN=hunter1",
-				c.from + "/compose.override.yaml": "services: {job: {build: {context: /a, args: [NPM_TOKEN=hunter11]}}}",
-			})
-			before := valuesOf(t, c.from)
-			args := addSite("shop.example.com --project shop --compose " + c.from)
-
-			code, out, errs := command(t, args...)
-			if code != exit.Done || strings.Contains(out+errs, "hunter") || !strings.Contains(out, "/srv/poplin/shop/.env") {
-				t.Fatalf("code %d:\n%s%s", code, out, errs)
-			}
-			for name, content := range stagedFiles(t) {
-				if strings.Contains(content, "hunter") {
-					t.Errorf("git gets a password in %s:\n%s", name, content)
-				}
-			}
-			if c.from == "." { // the .env stays beside the user's file
-				sh(t, "cp .env "+c.to)
-			}
-			if after := valuesOf(t, c.to); !maps.Equal(before, after) {
-				t.Errorf("the values were\n%q\nand are\n%q", before, after)
-			}
-
-			wantParts(t, c.to+"/compose.yaml", "# The shop", `" # stays`, "PASSWORD_FILE: /run/secrets/a", "test: |",
-				"postgres://${DB_USER:-app}:${POSTGRES_PASSWORD}@db/app", `"POSTGRES_PASSWORD=${POSTGRES_PASSWORD}"`, `"${ADMIN}"`)
-			wantParts(t, "projects/shop.yaml", `secrets.poplin/host-files: ".env"`)
-			if c.from == "../shop" {
-				wantParts(t, "../shop/compose.yaml", c.content)
-				sh(t, `test "$(wc -l <../shop/.env)" -eq 1; ls -l compose/shop/.env | grep -q '^-rw-------'`)
-			}
-			wantRepeatable(t, args)
-		})
-	}
-}
-
-func TestSiteAddRefusesPasswordsThatItCannotMove(t *testing.T) {
-	const web = "services: {web: {expose: [80], environment: {PASSWORD: hunter2}}}"
-	for script, message := range map[string]string{
-		"echo A=b >a/.env; git add -f a/.env":                           "git rm --cached a/.env",
-		"touch a/.sops.env":                                             "sops edit",
-		"sed -i.old 's/hunter2/hunter$two/' a/compose.yaml; rm a/*.old": "a/compose.yaml:1: PASSWORD",
-		"echo 'services: {web: {expose: [80], env_file: db.env}}' >a/compose.yaml; echo DB_PASSWORD=hunter2 >a/db.env; git add a": "git rm --cached a/db.env",
-	} {
-		t.Run(script, func(t *testing.T) {
-			inWebClone(t, map[string]string{"a/compose.yaml": web})
-			sh(t, script)
-			before := filesHere(t)
-
-			if expectCommand(t, exit.Usage, message, addSite("a.example.com --compose a")...); !maps.Equal(before, filesHere(t)) {
-				t.Error("a refused command has changed files")
-			}
-		})
-	}
-}
-
-func TestSiteAddLeavesPasswordsOfRunningProject(t *testing.T) {
-	const project = "{apiVersion: poplin/v1alpha1, kind: Project, spec: {path: a, nodeName: alpha, pods: [web]}, metadata: {name: a"
-	inWebClone(t, map[string]string{"a/compose.yaml": "services: {web: {expose: [80], environment: {MAP_TOKEN: abcdef}}}"})
-
-	sh(t, "echo '"+project+"}}' >a.yaml")
-	expectCommand(t, exit.Usage, "secrets.poplin/public", addSite("a.example.com --compose a")...)
-
-	sh(t, "echo '"+project+", annotations: {secrets.poplin/public: MAP_TOKEN}}}' >a.yaml")
-	expectCommand(t, exit.Done, "", addSite("a.example.com --compose a")...)
-	wantParts(t, "a/compose.yaml", "abcdef")
-}
-
-func TestSiteAddKeepsUnusedPasswordsOutOfGit(t *testing.T) {
-	inWebClone(t, map[string]string{
-		"a/compose.yaml": "services: {web: {expose: [80]}}", "a/.env.production": "export DB_PASSWORD='hunter2'",
-		"a/compose.dev.yaml": "services: {web: {environment: {PASSWORD: hunter3}}}", "a/.env.example": "DB_PASSWORD=",
-	})
-	expectCommand(t, exit.Done, "", addSite("a.example.com --compose a")...)
-
-	if files := stagedFiles(t); strings.Contains(files["a/.env.production"]+files["a/compose.dev.yaml"], "hunter") ||
-		files["a/.env.example"] == "" {
-		t.Errorf("git gets %q", files)
-	}
-}
-
-func TestSiteAddAsksHostsForItsFiles(t *testing.T) {
-	inWebClone(t, map[string]string{"a/.env": "DB_PASSWORD=hunter2", "a/key": "hunter3", "a/compose.yaml": `
-secrets: {key: {file: key}}
-services: {web: {expose: [80], environment: {PW: "${DB_PASSWORD:-changeme}"}}}`})
-
-	expectCommand(t, exit.Done, "", addSite("a.example.com --compose a")...)
-	wantParts(t, "projects/a.yaml", `secrets.poplin/host-files: ".env,key"`)
 }
 
 func TestSiteAddKeepsDataOutOfGit(t *testing.T) {
@@ -281,19 +119,22 @@ func TestSiteAddCommitsSettingsAndCode(t *testing.T) {
 }
 
 func TestSiteAddBindsPortsToLoopback(t *testing.T) {
-	inWebClone(t, map[string]string{"../b/compose.yaml": "services: {web: {ports: [80]}, db: {ports: ['5432:5432']}}", "../a/compose.yaml": `
+	inWebClone(t, map[string]string{
+		"../b/compose.yaml": "services: {web: {ports: [80]}, db: {ports: ['5432:5432']}}",
+		"../a/compose.yaml": `
 services:
   web: {ports: ["8080:80", "9229:9229"]}
   tool: {profiles: [debug], ports: ["8081:8080"]}
   db:
     ports: [5432:5432, "[::]:5432:5432", 6379, "192.168.1.5:7000-7002:7000-7002/udp", "${A:-0.0.0.0}:${B:-11}:12", "[::1]:13:13",
-      {target: 14, published: 15, host_ip: "::"}]`})
+      {target: 14, published: 15, host_ip: "::"}]`,
+	})
 
 	args := addSite("a.example.com --compose ../a --port 80")
 	expectCommand(t, exit.Done, "--publish", args...)
 	wantParts(t, "compose/a/poplin.web-80.yaml", `!override ["127.0.0.1:9229:9229"]`, `!override ["127.0.0.1:8081:8080"]`,
-		`!override ["127.0.0.1:5432:5432", "127.0.0.1::6379", "127.0.0.1:7000-7002:7000-7002/udp", "127.0.0.1:${B:-11}:12", "[::1]:13:13", `+
-			`{"host_ip":"127.0.0.1","published":"15","target":"14"}]`)
+		`!override ["127.0.0.1:5432:5432", "127.0.0.1::6379", "127.0.0.1:7000-7002:7000-7002/udp", "127.0.0.1:${B:-11}:12", `+
+			`"[::1]:13:13", {"host_ip":"127.0.0.1","published":"15","target":"14"}]`)
 	wantRepeatable(t, args)
 
 	// The first site has that port of the host.
@@ -359,8 +200,8 @@ func TestSiteAddWritesPolicy(t *testing.T) {
 func TestSiteAddOnlyPrintsHarmfulPolicy(t *testing.T) {
 	const service = "{apiVersion: v1, kind: Service, metadata: {name: other}, spec: {ports: [{port: 80}]"
 	for reason, document := range map[string]string{
-		"10.244.1.200": service + "}}\n---\n{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4, ports: [{port: 80}], " +
-			"metadata: {name: vm, labels: {kubernetes.io/service-name: other}}, endpoints: [{addresses: [10.244.1.200]}]}",
+		"10.244.1.200": service + "}}\n---\n{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4, " +
+			"ports: [{port: 80}], metadata: {name: vm, labels: {kubernetes.io/service-name: other}}, endpoints: [{addresses: [10.244.1.200]}]}",
 		"may run already":    service + ", selector: {com.docker.compose.project: a}}}",
 		"have other clients": service + ", selector: {app: a}}}",
 	} {

@@ -32,6 +32,8 @@ type edit struct {
 	former, content []byte
 	// isPrivate says that the file has passwords, so it is neither for git nor for other users.
 	isPrivate bool
+	// isRewritten says that the edit does more than add to the file.
+	isRewritten bool
 }
 
 // Create adds a file that must not exist, unless it has that content.
@@ -146,6 +148,8 @@ func (e edit) apply(root *os.Root) (verb string, err error) {
 		return "Created", e.put(root, e.content)
 	case bytes.Equal(e.former, e.content):
 		return "Kept", nil
+	case e.isRewritten:
+		return "Changed", e.put(root, e.content)
 	}
 	return "Extended", e.put(root, e.content)
 }

@@ -18,6 +18,8 @@ type scalar struct {
 	// key is that of the value, or of its list. previous is the element before it.
 	key, previous string
 	isElement     bool
+	// client is the client of a database that an earlier element names, or "".
+	client string
 }
 
 // scalarsOf returns the values of a file in their order. It follows no alias, so each is there once.
@@ -28,14 +30,15 @@ func scalarsOf(content []byte) (found []scalar, err error) {
 			found = append(found, s)
 		}
 
-		previous := ""
+		var previous, client string
 		for i, child := range s.node.Content {
 			if s.node.Kind == yaml.SequenceNode {
-				add(scalar{node: child, key: s.key, previous: previous, isElement: true})
+				add(scalar{node: child, key: s.key, previous: previous, isElement: true, client: client})
 			} else if i%2 == 1 {
 				add(scalar{node: child, key: previous})
 			}
 			previous = child.Value
+			client = cmp.Or(clientName.FindString(child.Value), client)
 		}
 	}
 
@@ -46,7 +49,10 @@ func scalarsOf(content []byte) (found []scalar, err error) {
 	return found, err
 }
 
-var assignment = regexp.MustCompile(`^(-{0,2}[\w.-]+)=`)
+var (
+	assignment = regexp.MustCompile(`^(-{0,2}[\w.-]+)=`)
+	clientName = regexp.MustCompile(`^(mysql|mariadb|redis-cli|valkey-cli)`)
+)
 
 // split returns the name that describes a value, and the text before the value in an element such as NAME=VALUE.
 func (s scalar) split() (name, head, value string) {
@@ -57,6 +63,10 @@ func (s scalar) split() (name, head, value string) {
 		return "", "", s.node.Value
 	case !s.isElement:
 		return s.key, "", s.node.Value
+	case strings.HasPrefix(s.client, "m") && strings.HasPrefix(s.node.Value, "-p"):
+		return "password", "-p", s.node.Value[len("-p"):]
+	case strings.HasSuffix(s.client, "-cli") && s.previous == "-a":
+		return "password", "", s.node.Value
 	case match != nil:
 		return match[1], match[0], s.node.Value[len(match[0]):]
 	case strings.HasPrefix(s.previous, "--") && !strings.Contains(s.previous, "=") && !strings.HasPrefix(s.node.Value, "-"):
@@ -108,7 +118,10 @@ func (e *extractor) learnNames(scalars []scalar) {
 		case s.node.ShortTag() == "!!null":
 			e.mentioned[s.key] = true
 		}
-		e.isDotEnvShared = e.isDotEnvShared || ((s.key == "env_file" || s.key == "path") && strings.TrimPrefix(s.node.Value, "./") == ".env")
+
+		if (s.key == "env_file" || s.key == "path") && strings.TrimPrefix(s.node.Value, "./") == ".env" {
+			e.isDotEnvShared = true
+		}
 	}
 }
 
@@ -167,8 +180,13 @@ func (e *extractor) referenceTo(password string) string {
 var (
 	inURL     = regexp.MustCompile(`(\w*)://(?:\$\{[^}]*\}|[^\s:/@])*:([^\s/]+)@`)
 	inOptions = regexp.MustCompile(`(?:^|[\s"';&?])(--[\w-]+ +|[\w.-]+=)("[^"]+"|'[^']+'|[^\s;&"'-][^\s;&"']*)`)
+	// inConnection matches a field of a connection string, which can have spaces.
+	inConnection = regexp.MustCompile(`;(\w+=)([^;"'\n]+)`)
+	// inSettings matches a field of JSON or YAML.
+	inSettings = regexp.MustCompile(`(?m)(?:^ *|")([\w.-]+)(?:": *|: +)("[^"\n]+"|'[^'\n]+'|[^\s"'{\[|>]\S*$)`)
 	// inClient matches the short options of the clients of MySQL and Redis.
-	inClient  = regexp.MustCompile(`\b((?:mysql|mariadb)[\w-]*\s(?:.*?\s)?-p|(?:redis|valkey)-cli\s(?:.*?\s)?-a +)("[^"]+"|'[^']+'|[^\s;&"']+)`)
+	inClient = regexp.MustCompile(`\b((?:mysql|mariadb)[\w-]*\s(?:.*?\s)?-p|(?:redis|valkey)-cli\s(?:.*?\s)?-a +)` +
+		`("[^"]+"|'[^']+'|[^\s;&"']+)`)
 	inDefault = regexp.MustCompile(`\$\{(\w+):?-((?:[^${}]|\$\$)+)\}`)
 )
 
@@ -185,8 +203,10 @@ func (e *extractor) rewrite(s scalar) (text string, ok bool) {
 
 	value = e.replaceParts(value, inURL, func(scheme string) string { return scheme + "_password" })
 	value = e.replaceParts(value, inClient, func(string) string { return "password" })
-	value = e.replaceParts(value, inOptions, func(option string) string { return strings.TrimRight(option, " =") })
-	value = e.replaceRepeated(s.previous, value)
+	for _, form := range []*regexp.Regexp{inConnection, inOptions, inSettings} {
+		value = e.replaceParts(value, form, func(option string) string { return strings.TrimRight(option, " =") })
+	}
+	value = e.replaceRepeated(value)
 	value = e.replaceDefaults(name, value)
 
 	switch {
@@ -214,15 +234,11 @@ func (e *extractor) replaceParts(value string, form *regexp.Regexp, nameOf func(
 	return value
 }
 
-// replaceRepeated replaces the passwords that have moved from other values. A plain word, such as postgres, may also be the name of a
-// user or an image, so it counts only after an option for passwords.
-func (e *extractor) replaceRepeated(previous, value string) string {
+// replaceRepeated replaces the passwords that have moved from other values.
+// It skips short ones and plain words such as postgres, which may also be the name of a user or an image.
+func (e *extractor) replaceRepeated(value string) string {
 	for _, v := range e.moved {
 		escaped := strings.ReplaceAll(v.value, "$", "$$")
-		if value == "-p"+escaped || (value == escaped && previous == "-a") {
-			return strings.TrimSuffix(value, escaped) + "${" + v.name + "}"
-		}
-
 		if len(v.value) >= 8 && strings.Trim(v.value, "abcdefghijklmnopqrstuvwxyz_-") != "" && strings.Contains(value, escaped) {
 			alone := regexp.MustCompile(`(^|[\s"':=/,]|\s-p)` + regexp.QuoteMeta(escaped) + `($|[\s"'@;&,/])`)
 			value = alone.ReplaceAllString(value, "${1}$${"+v.name+"}${2}")

@@ -108,6 +108,11 @@ func (w *siteWriter) rewriteFiles(l location, e *extractor, files []composeFile)
 		content, stuck := e.rewriteFile(f.content, f.scalars)
 		stuck = lists.AppendNew(stuck, e.verify(f.scalars, content, withVariables(w.dotEnv, e.moved))...)
 
+		if len(stuck) > 0 && bytes.IndexByte(f.content, 0) >= 0 {
+			w.need("%s has passwords, and is not UTF-8; convert it, so that they can be moved to .env", filepath.Join(l.dir, f.name))
+			continue
+		}
+
 		for _, place := range stuck {
 			w.need("%s:%s has a password that cannot be moved as it is written; put the value into .env, and write ${NAME} in its place",
 				filepath.Join(l.dir, f.name), place)
@@ -125,7 +130,7 @@ func (w *siteWriter) editOwnFile(ctx context.Context, l location, f composeFile,
 		return // git has only a link to it
 	}
 
-	w.edits = append(w.edits, edit{path: name, former: f.content, content: content})
+	w.edits = append(w.edits, edit{path: name, former: f.content, content: content, isRewritten: true})
 	if len(l.git(ctx, f.name, "ls-tree", "-z", "--name-only", "HEAD")) > 0 {
 		w.note("Warning: earlier commits of %s may have its passwords, so change them", filepath.Join(w.Dir, name))
 	}
@@ -148,7 +153,8 @@ func (w *siteWriter) extendDotEnv(ctx context.Context, l location, moved []varia
 	case err != nil:
 		return err
 	case (location{dir: w.Dir}).lists(ctx, name):
-		w.need("the passwords of the compose files belong into %s, which git tracks; run `%s`", file, text.Command("git rm --cached %s", file))
+		w.need("the passwords of the compose files belong into %s, which git tracks; run `%s`",
+			file, text.Command("git rm --cached %s", file))
 		return nil
 	}
 

@@ -209,7 +209,8 @@ func (w *siteWriter) needsGuard() bool {
 	}
 
 	if w.isProjectEdited() {
-		w.note(`Give %s the label %s%d: "true", so that no commit can publish it past the password.`, w.Service, deploy.ProxyOnlyLabel, w.Port)
+		w.note(`Give %s the label %s%d: "true", so that no commit can publish it past the password.`,
+			w.Service, deploy.ProxyOnlyLabel, w.Port)
 		return false
 	}
 	return true

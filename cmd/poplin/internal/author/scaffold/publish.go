@@ -46,7 +46,7 @@ func (w *siteWriter) findOpened(closed []compose.Port) error {
 		}
 
 		if !isFound {
-			return fmt.Errorf("--publish %s: no entry of `ports` has that port of the host, other than that of the site; the choices are: [%s]",
+			return fmt.Errorf("--publish %s: name a port of the host from `ports`, other than that of the site; the choices are: [%s]",
 				value, strings.Join(choices, ", "))
 		}
 	}
@@ -76,7 +76,7 @@ func (w *siteWriter) reopenPorts() error {
 		})
 
 		if !bytes.Equal(content, former) {
-			w.edits = append(w.edits, edit{path: file, former: former, content: content})
+			w.edits = append(w.edits, edit{path: file, former: former, content: content, isRewritten: true})
 		}
 	}
 
