@@ -179,7 +179,6 @@ func (c *projectChecker) check(treeDir string) {
 	c.decrypted = c.decryptedFiles()
 	c.read(files)
 	c.checkServices()
-	c.checkEncryptedNames(path.Join(path.Dir(files[0]), ".env"))
 	c.checkNames("spec.pods", p.Pods)
 	c.checkNames("spec.jobs", p.Jobs)
 }

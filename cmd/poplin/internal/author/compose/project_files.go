@@ -9,6 +9,8 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )
@@ -120,4 +122,20 @@ func readLimited(tree fs.FS, name string) ([]byte, error) {
 // place returns the place of a finding about a value of a compose file.
 func (c *projectChecker) place(file string, n *yaml.Node) schema.Diagnostic {
 	return schema.Diagnostic{File: schema.Printable(path.Join(c.project.Path, file)), Line: n.Line, Column: n.Column}
+}
+
+// decryptedFiles returns the encrypted files of a Project that decrypts them, by the names that they have on hosts.
+func (c *projectChecker) decryptedFiles() map[string]string {
+	if !c.project.Decrypt {
+		return nil
+	}
+
+	found := map[string]string{}
+	origins, _ := deploy.Origins(c.work, c.project.Path) // check has reported the error
+	for name := range origins {
+		if plain := sops.PlainName(name); plain != "" {
+			found[plain] = name
+		}
+	}
+	return found
 }
