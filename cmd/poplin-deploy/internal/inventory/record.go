@@ -13,8 +13,8 @@ import (
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// RecordVersion is the version of the layout of a Record.
-const RecordVersion = 1
+// RecordVersion is the version of the layout of a Record. Version 1 lacks only IsClosed.
+const RecordVersion = 2
 
 // Record is a file in the state of a project. It outlives the containers and the Project, and an export includes it.
 type Record struct {
@@ -32,6 +32,8 @@ type Record struct {
 	// IsStopped and IsImported say what a command has done since the last turn.
 	IsStopped  bool `json:"stopped,omitempty"`
 	IsImported bool `json:"imported,omitempty"`
+	// IsClosed says that the deployer has closed the project's directory to other users, and so may open it again.
+	IsClosed bool `json:"closed,omitempty"`
 	// Policies has the restart policy of each container that a command has stopped, by its ID.
 	Policies map[string]string `json:"policies,omitempty"`
 }

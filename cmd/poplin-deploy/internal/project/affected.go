@@ -95,16 +95,6 @@ func (t *turn) updateFiles(ctx context.Context) error {
 		return err
 	}
 
-	if err := t.closeNewDir(); err != nil {
-		return err
-	}
-	if err := t.writeFiles(); err != nil {
-		return err
-	}
-	return t.openMountedDir()
-}
-
-func (t *turn) writeFiles() error {
 	target := t.plan.Target
 	if target.Project.Decrypt {
 		return t.updatePrivately(t.dirFor(target))

@@ -236,19 +236,22 @@ func TestCompatibleStoppedCopy(t *testing.T) {
 }
 
 func TestCompatibleRecord(t *testing.T) {
-	content, err := os.ReadFile("testdata/data-1.json")
+	for _, name := range []string{"data-1.json", "data-2.json"} {
+		content, err := os.ReadFile(filepath.Join("testdata", name))
+		want := strings.Replace(strings.TrimSpace(string(content)), `"version":1`, `"version":2`, 1)
 
-	simulate(t, func(t *testing.T, f *fake) {
-		f.must(err)
-		f.write(f.path(recordFile), string(content))
-		f.open("shop")
-		f.must(f.saveRecord())
+		simulate(t, func(t *testing.T, f *fake) {
+			f.must(err)
+			f.write(f.path(recordFile), string(content))
+			f.open("shop")
+			f.must(f.saveRecord())
 
-		saved, err := os.ReadFile(f.path(recordFile))
-		if f.must(err); string(saved) != strings.TrimSpace(string(content)) || !f.Outcome().Stopped {
-			t.Errorf("got %s", saved)
-		}
-	})
+			saved, err := os.ReadFile(f.path(recordFile))
+			if f.must(err); string(saved) != want || !f.Outcome().Stopped {
+				t.Errorf("%s: got %s", name, saved)
+			}
+		})
+	}
 }
 
 func TestChangedCommittedFileIsData(t *testing.T) {

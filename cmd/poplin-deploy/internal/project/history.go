@@ -44,8 +44,6 @@ type history struct {
 	Decrypted files.List `json:"decrypted,omitempty"`
 	// OpenMode is the mode that the project's directory had before a turn closed it, or 0.
 	OpenMode fs.FileMode `json:"openMode,omitempty"`
-	// ClosedAsNew says that the first turn has closed that directory to other users; see closeNewDir.
-	ClosedAsNew bool `json:"closedAsNew,omitempty"`
 
 	// HostFiles has a digest of each env file and secret of the host, as the last successful preparation has read it.
 	HostFiles map[string]string `json:"hostFiles,omitempty"`

@@ -84,9 +84,9 @@ func (p *preparation) mountsDir() bool {
 }
 
 // closeNewDir closes the project's directory before the first file is written to it, if ProjectsDir does not protect it.
-func (t *turn) closeNewDir() error {
-	dir := t.dir().Path
-	if durable.Exists(t.path(inventoryFile)) || t.state.Adopted || t.plan.MountsDir || !isOpen(t.host.ProjectsDir) {
+func (p *Project) closeNewDir(plan *Plan) error {
+	dir := p.dir().Path
+	if durable.Exists(p.path(inventoryFile)) || p.state.Adopted || plan.MountsDir || !isOpen(p.host.ProjectsDir) {
 		return nil
 	}
 
@@ -100,40 +100,40 @@ func (t *turn) closeNewDir() error {
 		return nil
 	}
 
-	t.history.ClosedAsNew = true
-	if err := t.saveHistory(); err != nil {
+	p.record.IsClosed = true
+	if err := p.saveRecord(); err != nil {
 		return err
 	}
 	return closeToOthers(dir)
 }
 
-// closeImportedDir is closeNewDir for a directory that has arrived with the mode of another host. The caller saves the history.
+// closeImportedDir is closeNewDir for a directory that has arrived with the mode of another host. The caller saves the record.
 func (p *Project) closeImportedDir() error {
 	dir := p.dir().Path
-	if p.history.ClosedAsNew {
+	if p.record.IsClosed {
 		deploy.GiveToReaders(dir) // that group has another ID on each host
 	}
 	if !isOpen(p.host.ProjectsDir) || !mayClose(dir) {
 		return nil
 	}
 
-	p.history.ClosedAsNew = true
+	p.record.IsClosed = true
 	return closeToOthers(dir)
 }
 
 // openMountedDir undoes closeNewDir once a service mounts the directory itself, because its user may be any.
 // It leaves another mode as it is, such as the one that protects decrypted files.
-func (t *turn) openMountedDir() error {
-	if !t.history.ClosedAsNew || !t.plan.MountsDir {
+func (p *Project) openMountedDir(plan *Plan) error {
+	if !p.record.IsClosed || !plan.MountsDir {
 		return nil
 	}
 
-	if info, err := os.Stat(t.dir().Path); err == nil && info.Mode().Perm() == closedMode {
-		if err := os.Chmod(t.dir().Path, openMode); err != nil {
+	if info, err := os.Stat(p.dir().Path); err == nil && info.Mode().Perm() == closedMode {
+		if err := os.Chmod(p.dir().Path, openMode); err != nil {
 			return err
 		}
 	}
 
-	t.history.ClosedAsNew = false
-	return t.saveHistory()
+	p.record.IsClosed = false
+	return p.saveRecord()
 }

@@ -34,8 +34,8 @@ type Plan struct {
 	Stale []string `json:"stale,omitempty"`
 	// Shared has the decrypted files that containers of any user can read.
 	Shared []string `json:"shared,omitempty"`
-	// MountsDir says that a service mounts the project's directory itself.
-	MountsDir bool `json:"mountsDir,omitempty"`
+	// MountsDir says that a service mounts the project's directory itself. Only Begin reads it.
+	MountsDir bool `json:"-"`
 	// LocalNames is the content of deploy.NamesFile from the start of the turn.
 	LocalNames deploy.LocalNames `json:"localNames,omitempty"`
 	// HasEmptyMount says that a writable mount has no data yet; see deploy.Search.Doubt.

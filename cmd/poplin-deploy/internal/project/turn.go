@@ -36,6 +36,10 @@ type turn struct {
 
 // Begin saves that a turn runs, and updates the project's files. If it fails, there is no turn.
 func (p *Project) Begin(ctx context.Context, plan *Plan) error {
+	if err := p.closeNewDir(plan); err != nil {
+		return err
+	}
+
 	before := p.state.Outcome
 	p.state.Plan = plan
 	p.state.Unfinished = true
@@ -44,6 +48,9 @@ func (p *Project) Begin(ctx context.Context, plan *Plan) error {
 	if err == nil {
 		t := &turn{Project: p, plan: plan, drained: p.state.Drain}
 		err = t.updateFiles(ctx)
+	}
+	if err == nil {
+		err = p.openMountedDir(plan)
 	}
 	p.replaceable = nil
 
