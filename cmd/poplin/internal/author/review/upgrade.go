@@ -21,7 +21,7 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 
 	p := api.Plan{
 		APIVersion: api.APIVersion, Kind: "Plan", From: "release " + record.PreviousRelease, Revision: "this release",
-		Operations: []api.Operation{}, Errors: config.Unsafe, Notes: []string{closedRouting},
+		Operations: []api.Operation{}, Errors: config.Unsafe, Notes: []string{closedRouting, closedFiles},
 	}
 	if slices.ContainsFunc(config.Routes, (*schema.Route).ClosesOpenLogin) {
 		p.Notes = append(p.Notes, closedLogins)
@@ -36,6 +36,10 @@ func Upgrade(tree api.Tree) (api.Plan, error) {
 // closedRouting is only a note, because it depends on the hosts alone.
 const closedRouting = "a node no longer routes for its neighbours at boot, from a bridged uplink to the networks of Docker and podman, " +
 	"or for IPv4 in an IPv6 cluster; `net.ipv4.ip_forward = 1` in its /etc/sysctl.d keeps that open"
+
+// closedFiles depends on the hosts too.
+const closedFiles = "only root and the group poplin-read read a host's documents, and `poplin ui` wants a token; " +
+	"`groupadd -r poplin-read; usermod -aG poplin-read USER` and `poplin ui --no-token` keep them open"
 
 // closedLogins is only a note, because only a running proxy knows what its login servers answer.
 const closedLogins = "a route whose login server admits everybody is closed; `poplin status` of 0.5.0 has the problem route-login-open " +
