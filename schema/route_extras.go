@@ -8,6 +8,9 @@ type RouteExtras struct {
 	Affinity      *RouteAffinity      `json:"affinity,omitempty"`
 }
 
+// DefaultAffinityCookie is the name that ingress-nginx gives the cookie of a RouteAffinity.
+const DefaultAffinityCookie = "INGRESSCOOKIE"
+
 // RouteAffinity describes the cookie that keeps a visitor at one endpoint.
 type RouteAffinity struct {
 	Name   string `json:"name"`

@@ -10,14 +10,11 @@ import (
 	"github.com/poplin-net/poplin/schema/internal/formats"
 )
 
-// defaultAffinityCookie is that of ingress-nginx.
-const defaultAffinityCookie = "INGRESSCOOKIE"
-
 var cookiePath = regexp.MustCompile(`^/[!-:<-~]{0,200}$`) // printable, without a semicolon
 
 // readAffinity reads the annotations that keep a visitor at one endpoint. A mistake in a detail leaves its default.
 func (o *routeOptions) readAffinity(list *nginxAnnotations) {
-	cookie := &schema.RouteAffinity{Name: defaultAffinityCookie, Path: "/"}
+	cookie := &schema.RouteAffinity{Name: schema.DefaultAffinityCookie, Path: "/"}
 
 	isOn := false
 	if a, found := list.takeCompatible("cookie-persistence"); found { // HAProxy
@@ -68,7 +65,7 @@ var affinityOptions = []struct {
 
 func readCookieName(value string, cookie *schema.RouteAffinity) error {
 	if !headerName.MatchString(strings.ReplaceAll(value, ".", "_")) {
-		return errors.New("a name has only letters, digits and . _ -; the cookie is " + defaultAffinityCookie)
+		return errors.New("a name has only letters, digits and . _ -; the cookie is " + schema.DefaultAffinityCookie)
 	}
 	cookie.Name = value
 	return nil

@@ -3,7 +3,10 @@ package proxy
 import (
 	"fmt"
 	"net/http"
+	"net/http/cookiejar"
+	"net/url"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -90,7 +93,7 @@ func TestVisitorLeavesAnEndpointThatRefuses(t *testing.T) {
 func TestAttributesOfTheAffinityCookie(t *testing.T) {
 	t.Parallel()
 	services := usualServices(t)
-	value := regexp.MustCompile(`=[0-9a-f]{12}`)
+	value := regexp.MustCompile(`=[0-9a-f]{12}[^;]*`)
 
 	for _, c := range []struct {
 		annotations []string
@@ -112,4 +115,74 @@ func TestAttributesOfTheAffinityCookie(t *testing.T) {
 	p := startProxy(t, parsedTable(t, services, toApp("", "/", withAffinity)))
 	equal(t, "over HTTPS", value.ReplaceAllString(p.client("h2").do("GET", "/", nil).Header.Get("Set-Cookie"), ""),
 		"INGRESSCOOKIE; Path=/; HttpOnly; Secure")
+}
+
+// Many Ingresses give the cookie the name of the application's own session.
+func TestAffinityLeavesTheCookieOfTheApplication(t *testing.T) {
+	t.Parallel()
+	table := parsedTable(t, usualServices(t), toApp("a", "/", withAffinity, "session-cookie-name: JSESSIONID"))
+
+	var replicas []ingress.Endpoint
+	for _, name := range []string{"0", "1", "2"} {
+		replicas = append(replicas, startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/login" {
+				w.Header().Set("Set-Cookie", "JSESSIONID=session; Path=/")
+			}
+			echo(name)(w, r)
+		}).Endpoint)
+	}
+	table.Backends["default/app:80"] = replicas
+	p := startProxy(t, table)
+
+	site := &url.URL{Scheme: "http", Host: "a", Path: "/"}
+	for _, paths := range []string{"/login / / /", "/ /login / / /"} {
+		jar, err := cookiejar.New(nil)
+		must(t, err)
+
+		var first, cookies string
+		for i, path := range strings.Fields(paths) {
+			cookies = ""
+			for _, c := range jar.Cookies(site) {
+				cookies += c.String() + "; "
+			}
+
+			r := p.ask("GET "+path, "a", "Cookie: "+cookies+"other=1")
+			jar.SetCookies(site, r.Cookies())
+			if i == 0 {
+				first = r.seen.Endpoint
+			}
+			equal(t, "the endpoint for "+paths, r.seen.Endpoint, first)
+		}
+		equal(t, "the session is among "+cookies, strings.Contains(cookies, "JSESSIONID=session;"), true)
+	}
+
+	// An application may adopt any value as the ID of a new session.
+	given := map[string]bool{}
+	for range 6 {
+		given[p.ask("GET /", "a").Header.Get("Set-Cookie")] = true
+	}
+	equal(t, "distinct cookies of six visitors", len(given), 6)
+}
+
+func TestWebsocketGetsAndFollowsTheAffinityCookie(t *testing.T) {
+	t.Parallel()
+	table := parsedTable(t, usualServices(t), toApp("a", "/", withAffinity))
+
+	var replicas []ingress.Endpoint
+	for _, name := range []string{"0", "1"} {
+		replicas = append(replicas, startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) {
+			conn, _, err := http.NewResponseController(w).Hijack()
+			if err == nil {
+				fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nReplica: %s\r\n\r\n", name)
+				conn.Close()
+			}
+		}).Endpoint)
+	}
+	table.Backends["default/app:80"] = replicas
+	p := startProxy(t, table)
+
+	first := p.ask("GET /", "a", "Connection: Upgrade", "Upgrade: websocket")
+	cookie, _, _ := strings.Cut(first.Header.Get("Set-Cookie"), ";")
+	second := p.ask("GET /", "a", "Connection: Upgrade", "Upgrade: websocket", "Cookie: "+cookie)
+	equal(t, "the replicas", first.Header.Get("Replica")+second.Header.Get("Replica"), "00")
 }

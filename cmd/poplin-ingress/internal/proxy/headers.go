@@ -58,7 +58,7 @@ func restoreResponseHeader(response *http.Response) error {
 	x.completeCORS(response)
 	x.correctRedirects(response.Header)
 	x.addLoginCookies()
-	x.addAffinityCookie()
+	x.addAffinityCookie(response)
 
 	header := x.Header()
 	responseSpellings.move(response.Header, header)
