@@ -15,7 +15,7 @@ import (
 //
 // Visitors cannot show that, because a server may admit one for its address or for any header. So the proxy asks about an
 // anonymous one: when the server is new, when a verdict contradicts the last answer, and at intervals while the route is in
-// use or closed. A check without an answer changes nothing.
+// use or closed. A check that gets no answer, or only that of a rate limit, changes nothing.
 type openLogin struct {
 	isOpen  bool
 	isKnown bool // the server has answered the last check
@@ -154,6 +154,11 @@ func (r *Route) checkLogin(ctx context.Context, isAwaited bool) (hasChanged bool
 	changes := h.openLogin.changes
 	h.mu.Unlock()
 
+	// The caller may have waited through a change of the table, and the result must be about the current login.
+	if r = h.watcher.state.Load().byKey[r.Key()]; !r.asksLoginServer() || r.health != h {
+		return false
+	}
+
 	// A server may open only the start page, or only one of the hosts of a wildcard.
 	v := r.askAboutStartPage(ctx)
 	if v.Status/100 == 2 {
@@ -169,7 +174,7 @@ func (r *Route) checkLogin(ctx context.Context, isAwaited bool) (hasChanged bool
 	}
 
 	wasOpen := check.isOpen
-	if check.isKnown = v.Status != 0; check.isKnown {
+	if check.isKnown = v.Status != 0 && v.Status != http.StatusTooManyRequests; check.isKnown {
 		check.isOpen = v.Status/100 == 2
 	}
 	if check.isKnown || isAwaited {

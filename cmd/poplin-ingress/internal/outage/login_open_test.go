@@ -144,3 +144,56 @@ func TestLoginThatAdmitsEverybodyClosesItsRoute(t *testing.T) {
 		p.expectAnswers(map[string]string{"public.d/": "public.d/", "private.d/": "401"})
 	}
 }
+
+func TestBusyLoginServerDoesNotOpenItsRoute(t *testing.T) {
+	t.Parallel()
+	var isBusy atomic.Bool
+	var refusals atomic.Int32
+
+	services := usualServices(t)
+	services["limited"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if isBusy.Load() && r.Header["Cookie"] == nil {
+			refusals.Add(1)
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+	})
+
+	p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://limited/")), func(w *outage.Watcher) {
+		w.Limits.Pause = 5 * time.Millisecond
+		w.Limits.Calm = 5 * time.Millisecond
+	})
+	p.expectAnswers(map[string]string{"a/": "503"}, "Cookie: any=thing")
+
+	isBusy.Store(true)
+	eventually(t, "the check goes on", func() bool { return refusals.Load() > 1 })
+	p.expectAnswers(map[string]string{"a/": "503"}, "Cookie: any=thing")
+}
+
+func TestEarlierLoginServerDoesNotVouchForItsSuccessor(t *testing.T) {
+	t.Parallel()
+	arrived, replaced := make(chan struct{}), make(chan struct{})
+
+	services := usualServices(t)
+	services["slow"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header["Cookie"] == nil {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		close(arrived)
+		<-replaced
+	})
+
+	p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://slow/")), func(w *outage.Watcher) {
+		w.Limits.Pause = time.Hour
+	})
+	c := p.dial()
+	defer c.Close()
+
+	c.send("GET /", "a", "Cookie: session=ann")
+	<-arrived
+	p.SetTable(parsedTable(t, services, toApp("a", "/", "auth-url: http://app/")))
+	close(replaced)
+	c.reply()
+
+	p.expectAnswers(map[string]string{"a/": "503"}, "Cookie: any=thing")
+}
