@@ -51,15 +51,17 @@ func TestIngressWithTLSAsksForNoLoginOverPlainHTTP(t *testing.T) {
 		class string // further fields
 		want  string
 	}{
-		"a typo":             {site: site{annotations: password, spec: typo}, want: "refused"},
-		"a login server":     {site: site{annotations: nginx + "auth-url: http://web/", spec: typo}, want: "refused"},
-		"on purpose":         {site: site{annotations: password + plain, spec: typo}, want: "plain"},
-		"no login":           {site: site{spec: typo}, want: "plain"},
-		"no tls":             {site: site{annotations: password}, want: "plain"},
-		"all hosts":          {site: site{annotations: password, host: "''", spec: typo}, want: "redirected"},
-		"a proxy in front":   {site: site{annotations: password, spec: typo}, class: "trustedProxies: [192.0.2.0/24]", want: "redirected"},
-		"another's tls":      {site{annotations: password, spec: typo}, site{name: "z", path: "/z", spec: "tls: [{}],"}, "", "redirected"},
-		"another's wildcard": {site{annotations: password, spec: typo}, site{name: "z", host: "z.test", spec: wildcard}, "", "redirected"},
+		"a typo":               {site: site{annotations: password, spec: typo}, want: "refused"},
+		"a login server":       {site: site{annotations: nginx + "auth-url: http://web/", spec: typo}, want: "refused"},
+		"on purpose":           {site: site{annotations: password + plain, spec: typo}, want: "plain"},
+		"no login":             {site: site{spec: typo}, want: "plain"},
+		"no tls":               {site: site{annotations: password}, want: "plain"},
+		"all hosts":            {site: site{annotations: password, host: "''", spec: typo}, want: "redirected"},
+		"a part of a wildcard": {site: site{annotations: password, host: "'*.test'", spec: typo}, want: "redirected"},
+		"another wildcard":     {site: site{annotations: password, host: "'*.a.test'", spec: typo}, want: "refused"},
+		"a proxy in front":     {site: site{annotations: password, spec: typo}, class: "trustedProxies: [192.0.2.0/24]", want: "redirected"},
+		"another's tls":        {site{annotations: password, spec: typo}, site{name: "z", path: "/z", spec: "tls: [{}],"}, "", "redirected"},
+		"another's wildcard":   {site{annotations: password, spec: typo}, site{name: "z", host: "z.test", spec: wildcard}, "", "redirected"},
 	} {
 		tree := routedTree()
 		tree["cluster.yaml"] = strings.Replace(tree["cluster.yaml"], "default: true}", "default: true, "+c.class+"}", 1)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/router"
 )
 
 // expectsHTTPS reports whether an annotation makes sense only for a site with a certificate.
@@ -33,13 +34,23 @@ func (c *checker) checkPlainLogin(x candidate, secured map[classHost]bool) {
 
 	_, parent, _ := strings.Cut(route.Host, ".")
 	hasProxyInFront := len(c.config.Cluster.Ingress.Class(route.Class).TrustedProxies) > 0
-	if route.Host == "" || secured[classHost{route.Class, "*." + parent}] || hasProxyInFront {
+	if draft.coversPartOf(route.Host) || secured[classHost{route.Class, "*." + parent}] || hasProxyInFront {
 		route.Redirect = true
 		return
 	}
 
 	route.Refusal = route.Precaution
 	c.warn(x.doc, x.draft.at, "%s%s", notServed(x.draft.at), route.Refusal)
+}
+
+// coversPartOf reports whether tls has one of the names that a rule with a wildcard, or without a host, gets.
+func (d *ingressDraft) coversPartOf(host string) bool {
+	for name := range d.certificates {
+		if hosts := router.Hosts(name); slices.Contains(hosts[:], host) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkScheme warns of a route without tls that seems to rely on the default certificate of another proxy, and reports whether it has.
