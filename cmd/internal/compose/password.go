@@ -13,17 +13,21 @@ var (
 
 	// passwordEnd matches the names that end with a word for a password, as in pgpassword or secret_key_base.
 	passwordEnd = regexp.MustCompile(`(password|passwd|passphrase|secret|token|(api|secret|access|master|auth|app|private)key|` +
-		`(db|admin|root|user|smtp|require)pass|(^|_)(pass|pwd?|psk|keys?|salt|pepper|credentials?|secrets|tokens))(_base)?$`)
+		`(db|admin|root|user|smtp|require)pass|(redis|rediscli|neo_j)_auth|erlang_cookie|` +
+		`(^|_)(pass|pwd?|psk|keys?|salt|pepper|credentials?|secrets|tokens))(_base)?$`)
 	// passwordInside matches the names that have such a word before others, as in db_password_prod.
 	passwordInside = regexp.MustCompile(`(^|_)(password|passwd|passphrase|secret|api_key)_`)
 	// setting matches the names that describe a password or a key, and do not hold one.
 	setting = regexp.MustCompile(`^(old)?pwd$|(^|_)(public|pub|publishable|site|cache|routing|partition|primary|foreign|sort|gpg)_keys?$|` +
 		`(^|_)proxy_pass$|^(next|expo|nuxt)_public_|_(files?|path|dir|directory|name|id|arn|url|uri|endpoint|host|type|mode|method|` +
 		`algorithm|algo|scheme|hashers?|encoder|encryption|policy|length|size|ttl|timeout|lifetime|expiry|expiration|age|header|field|` +
-		`attribute|prefix|provider|backend|store|driver|engine|command|cmd|regex|pattern|subject|template|enabled|required)$`)
+		`attribute|prefix|provider|backend|store|driver|engine|command|cmd|regex|pattern|subject|template|enabled|required|` +
+		`hostname|domain|language)$`)
 
 	// switchValue matches the values of a switch, and the small numbers of a limit.
 	switchValue = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|y|n|none|null|~|enabled?|disabled?|-?\d{1,3})$`)
+	// shellValue matches what a shell in the container replaces: $NAME, ${NAME} and $(COMMAND).
+	shellValue = regexp.MustCompile(`^\$([A-Z_]+$|[A-Z0-9]*_[A-Z0-9_]*$|\{\w+\}$|\([a-z</])`)
 	// pathValue matches the path of a file. A key in base64 can also start with a slash, so an absolute path needs a known directory
 	// or an extension.
 	pathValue = regexp.MustCompile(`^(\.{1,2}/|~/|file:/|/(run|etc|var|opt|srv|usr|home|root|mnt|tmp|app|data|config|` +
@@ -67,5 +71,5 @@ func IsPassword(name, value string) bool {
 
 // isLiteral reports whether a text, in which a $ stands for each variable, can be a password itself.
 func isLiteral(text string) bool {
-	return strings.Trim(text, "$:-_ ") != "" && !switchValue.MatchString(text) && !pathValue.MatchString(text)
+	return strings.Trim(text, "$:-_ ") != "" && !switchValue.MatchString(text) && !shellValue.MatchString(text) && !pathValue.MatchString(text)
 }

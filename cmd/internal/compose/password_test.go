@@ -15,7 +15,7 @@ func TestIsPassword(t *testing.T) {
 			"DATABASE_URL=postgres://app:x@db/app", "REDIS_URL=redis://:x@cache", "DATABASE_URL=postgres://${USER}:x@${HOST}/app",
 			"DSN=app:x@tcp(db:3306)/app", "ConnectionStrings__Main=Host=db;Password=x;", "DSN=host=db password=x",
 			"URL=jdbc:mysql://db/app?user=app&password=x", "JAVA_OPTS=-Xmx1g -Ddb.password=x", "HOOK=https://hook.test/?token=x",
-			"PEM=-----BEGIN PRIVATE KEY-----\nMIIE",
+			"PEM=-----BEGIN PRIVATE KEY-----\nMIIE", "NEO4J_AUTH=neo4j/x", "REDIS_AUTH=x", "RABBITMQ_ERLANG_COOKIE=x", "PASSWORD=$$ECRET1",
 		},
 		false: {
 			"DB_PASSWORD=", "DB_PASSWORD= ", "DB_PASSWORD=${DB_PASSWORD}", "DB_PASSWORD=$PW", "DB_PASSWORD=${PW:?set it}",
@@ -25,7 +25,8 @@ func TestIsPassword(t *testing.T) {
 			"PUBLIC_KEY=x", "STRIPE_PUBLISHABLE_KEY=x", "AWS_ACCESS_KEY_ID=x", "SECRET_NAME=db", "PASSWORD_RESET_URL=https://shop.test/reset",
 			"KEYCLOAK_ADMIN=admin", "MONKEY=x", "BYPASS=x", "PWD=/src", "PROXY_PASS=http://web", "TZ=UTC", "POSTGRES_USER=app",
 			"DATABASE_URL=postgres://app@db:5432/app", "DATABASE_URL=postgres://app:${PW}@db/app", "DSN=Host=db;Password=${PW};",
-			"URL=http://web:8080/users/a@b.test", "OPTS=--ask-password=false",
+			"URL=http://web:8080/users/a@b.test", "OPTS=--ask-password=false", "NEO4J_AUTH=none", "SMTP_AUTH=login",
+			"SECRET_LOCAL_HOSTNAME=web", "PASSWORD=$$DB_PASSWORD", "PASSWORD=$$(cat /a)", "START=run --password=$${DB_PASSWORD}",
 		},
 	} {
 		for _, assignment := range assignments {
