@@ -270,6 +270,21 @@ func TestSiteAddEncrypts(t *testing.T) {
 	sh(t, `test -z "$(git status --porcelain)"`)
 }
 
+func TestSiteAddEncryptsMountedSettings(t *testing.T) {
+	withSOPS(t)
+	sh(t, `rm -r network; mkdir network blog; cd blog; echo password: hunter2 >config.yml
+		echo 'services: {web: {image: a, expose: [80], volumes: [./config.yml:/c]}}' >compose.yaml`)
+	expect(t, "init --ingress --node alpha=192.0.2.1 network", 0)
+	sh(t, "mv blog network")
+	t.Setenv("ADDRESS", "192.0.2.1")
+
+	code, stdout, stderr := command(t, strings.Fields("site add blog.example.com --compose network/blog --encrypt network")...)
+	if code != 0 || strings.Contains(stdout, "Warning") {
+		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
+	}
+	wantReaders(t, "network/blog/config.yml.sops", "ada alpha")
+}
+
 func TestSecretsSayHowToGetSOPS(t *testing.T) {
 	inCloneWithProject(t)
 	expect(t, "secrets network", 4, "add `decrypt: true`")

@@ -30,6 +30,10 @@ services:
       CONNECTION: Host=db;Password=hunter a hunter;Port=1
       SETTINGS: '{"user": "ada", "password": "hunter12"}'
       # OLD_PASSWORD: hunter5
+      # mail__pass: hunter16 # of the former provider
+      NEO4J_AUTH: neo4j/hunter17
+      OMNIBUS: |
+        rails['smtp_password'] = "hunter18"
       PRIVATE_KEY: |
         -----BEGIN PRIVATE KEY-----
         hunter6
@@ -137,6 +141,11 @@ func TestSiteAddRefusesPasswordsThatItCannotMove(t *testing.T) {
 
 		"echo 'services: {web: {expose: [80], env_file: db.env}}' >a/compose.yaml;" +
 			"echo DB_PASSWORD=hunter2 >a/db.env; git add a": "git rm --cached a/db.env",
+
+		"echo DB_PASSWORD=hunter2 >a/unused.env; git add a": "git rm --cached a/unused.env",
+
+		"echo '{services: {web: {expose: [80]}}, secrets: {db: {file: password.txt}}}' >a/compose.yaml;" +
+			"echo hunter2 >a/password.txt; git add a": "git rm --cached a/password.txt",
 	} {
 		t.Run(script, func(t *testing.T) {
 			inWebClone(t, map[string]string{"a/compose.yaml": web})
@@ -182,4 +191,60 @@ services: {web: {expose: [80], environment: {PW: "${DB_PASSWORD:-changeme}"}}}`}
 
 	expectCommand(t, exit.Done, "", addSite("a.example.com --compose a")...)
 	wantParts(t, "projects/a.yaml", `secrets.poplin/host-files: ".env,key"`)
+}
+
+func TestSiteAddLeavesVariablesOfTheShell(t *testing.T) {
+	const content = `services:
+  web:
+    expose: [80]
+    command: sh -c 'export PGPASSWORD=$$(cat /run/secrets/db) && run --token $$TOKEN --password=$${DB_PASSWORD}'
+    entrypoint: sh -c 'mysqladmin ping && cp -pr a b'
+    healthcheck: {test: [CMD, mysqladmin, ping, -p$$DB_PASSWORD]}
+`
+	inWebClone(t, map[string]string{"a/compose.yaml": content})
+	expectCommand(t, exit.Done, "", addSite("a.example.com --compose a")...)
+	wantParts(t, "a/compose.yaml", content)
+}
+
+func TestSiteAddKeepsOtherFilesWithPasswordsOutOfGit(t *testing.T) {
+	inWebClone(t, map[string]string{
+		"a/compose.yaml": `services: {web: {expose: [80], environment: {DB_PASSWORD: hunter2hunter},
+  volumes: ["./app.env:/app/.env:ro", "./tls:/tls:ro", ./config.toml:/config.toml, ./conf:/conf]}}`,
+		"a/app.env": "API_TOKEN=hunter3", "a/config.toml": `db = "app hunter2hunter"`, "a/backend/.env.local": "API_TOKEN=hunter4",
+		"a/tls/key.pem": "-----BEGIN PRIVATE KEY-----\nhunter5", "a/tls/cert.pem": "public", "a/.env.example": "API_TOKEN=changeme",
+		"a/conf/a.yml": "db:\n  password: hunter", "a/conf/b.yml": "key: value\npassword: ${DB_PASSWORD}\nsecret: !secret name",
+	})
+
+	args := addSite("a.example.com --compose a")
+	expectCommand(t, exit.Done, "/srv/poplin/a/tls/key.pem", args...)
+	wantParts(t, "projects/a.yaml", `host-files: ".env,app.env,conf/a.yml,config.toml,tls/key.pem"`)
+
+	files := stagedFiles(t)
+	for name, content := range files {
+		if strings.Contains(content, "hunter") {
+			t.Errorf("git gets a password in %s", name)
+		}
+	}
+	if files["a/tls/cert.pem"] == "" || files["a/conf/b.yml"] == "" || files["a/.env.example"] == "" {
+		t.Errorf("git gets only %q", files)
+	}
+	wantRepeatable(t, args)
+}
+
+func TestSiteAddSaysThatAnEditedPasswordStays(t *testing.T) {
+	inWebClone(t, map[string]string{"../a/compose.yaml": "services: {web: {expose: [80], environment: {PASSWORD: hunter2}}}"})
+	args := addSite("a.example.com --compose ../a")
+	expectCommand(t, exit.Done, "", args...)
+
+	sh(t, "echo PASSWORD=other >compose/a/.env")
+	expectCommand(t, exit.Done, "compose/a/.env keeps its own value of PASSWORD", args...)
+	wantParts(t, "compose/a/.env", "other")
+}
+
+func TestSiteAddKeepsTheModeOfAComposeFile(t *testing.T) {
+	inWebClone(t, map[string]string{"a/compose.yaml": "services: {web: {expose: [80], environment: {PASSWORD: hunter2}}}"})
+	sh(t, "chmod 600 a/compose.yaml")
+
+	expectCommand(t, exit.Done, "Changed a/compose.yaml", addSite("a.example.com --compose a")...)
+	sh(t, "ls -l a/compose.yaml | grep -q '^-rw-------'")
 }

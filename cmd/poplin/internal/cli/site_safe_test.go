@@ -240,3 +240,25 @@ func TestValidateHeedsGitBeforeFirstCommit(t *testing.T) {
 	sh(t, "rm -rf .git network/.git; cd network; git init -q; echo .env >.gitignore; echo A=hunter2 >compose/shop/.env")
 	expectCommand(t, exit.Done, "0 errors", "validate", "network")
 }
+
+func TestSiteAddIgnoresDataThatAnotherServiceReads(t *testing.T) {
+	inWebClone(t, map[string]string{"a/uploads/a.png": "a customer", "a/data/media/b.png": "a customer", "a/compose.yaml": `services:
+  web: {expose: [80], volumes: ["./uploads:/uploads:ro", "./data/media:/media:ro"]}
+  app: {volumes: [./uploads:/uploads, ./data:/data]}`})
+
+	args := addSite("a.example.com --compose a")
+	expectCommand(t, exit.Done, "", args...)
+	for name, content := range stagedFiles(t) {
+		if strings.Contains(content, "customer") {
+			t.Errorf("git gets %s", name)
+		}
+	}
+	wantRepeatable(t, args)
+}
+
+func TestSiteAddWarnsOfSharedNetwork(t *testing.T) {
+	inWebClone(t, map[string]string{
+		"a/compose.yaml": "{services: {web: {expose: [80], networks: [proxy, own]}}, networks: {proxy: {external: true}, own: {}}}",
+	})
+	expectCommand(t, exit.Done, `containers on the Docker network "proxy" reach`, addSite("a.example.com --compose a")...)
+}

@@ -45,8 +45,12 @@ type Outline struct {
 	EnvFiles, Secrets, Paths []string
 	// Decrypted has the encrypted files that hosts decrypt, by their plain names.
 	Decrypted map[string]string
-	// Writable are the paths that a container may change, also one of a disabled service. Inputs are those that are only read.
-	Writable, Inputs []string
+	// Writable are the paths that a container may change, also one of a disabled service. ReadOnly are the other mounts.
+	Writable, ReadOnly []string
+	// Builds are the paths that builds read.
+	Builds []string
+	// SharedNetworks are the keys of the networks that other projects can join, because they are external or have a name.
+	SharedNetworks []string
 }
 
 // Service is a service of an Outline.
@@ -109,7 +113,9 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 
 	private := slices.Concat(o.EnvFiles, o.Secrets)
 	o.Paths = slices.DeleteFunc(c.named, func(name string) bool { return slices.Contains(private, name) })
-	for _, list := range []*[]string{&o.Profiles, &o.Inactive, &o.Secrets, &o.Paths, &o.Writable, &o.Inputs, &o.Read} {
+	for _, list := range []*[]string{
+		&o.Profiles, &o.Inactive, &o.Secrets, &o.Paths, &o.Writable, &o.ReadOnly, &o.Builds, &o.Read, &o.SharedNetworks,
+	} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
@@ -162,12 +168,12 @@ func (o *Outline) addService(c *projectChecker, name string, s *service) {
 	o.Services = append(o.Services, out)
 
 	for _, r := range s.paths["build"] {
-		o.Inputs = append(o.Inputs, path.Join(r.Dir, r.path))
+		o.Builds = append(o.Builds, path.Join(r.Dir, r.path))
 	}
 	for _, r := range s.values["build"] {
 		if _, ok := s.paths["build"]["context"]; !ok {
 			c.named = append(c.named, r.Dir)
-			o.Inputs = append(o.Inputs, r.Dir)
+			o.Builds = append(o.Builds, r.Dir)
 		}
 	}
 }
@@ -176,16 +182,24 @@ func (o *Outline) addMount(m mount, dir string) {
 	switch name, isRelative := m.inCheckout(dir); {
 	case !isRelative || path.IsAbs(m.source):
 	case m.readOnly:
-		o.Inputs = append(o.Inputs, name)
+		o.ReadOnly = append(o.ReadOnly, name)
 	default:
 		o.Writable = append(o.Writable, name)
 	}
 }
 
-// addFiles adds the compose files, and the volumes that stand for a relative path.
+// addFiles adds the compose files, their shared networks, and the volumes that stand for a relative path.
 func (o *Outline) addFiles(c *projectChecker) {
 	for _, f := range c.model.Files {
 		o.Read = append(o.Read, f.File)
+
+		for _, document := range f.Documents {
+			for key, network := range document.Field("networks").Fields() {
+				if isTrue(network.Field("external").Text()) || network.Field("name").Text() != "" {
+					o.SharedNetworks = append(o.SharedNetworks, key)
+				}
+			}
+		}
 	}
 
 	for _, fields := range mergeVolumes(c.model) {

@@ -160,6 +160,8 @@ func (e edit) put(root *os.Root, content []byte) error {
 	mode := fs.FileMode(0o644)
 	if e.isPrivate {
 		mode = 0o600
+	} else if info, err := root.Stat(name); err == nil {
+		mode = info.Mode().Perm()
 	}
 
 	if err := root.MkdirAll(filepath.Dir(name), 0o755); err != nil {

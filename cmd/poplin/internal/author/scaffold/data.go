@@ -59,9 +59,15 @@ func (w *siteWriter) keepData(ctx context.Context, l location) (data []string) {
 
 // isData judges a writable mount. People often leave out :ro for settings and code, which hosts must get from git.
 func (w *siteWriter) isData(ctx context.Context, l location, name string) bool {
-	isInside := func(other string) bool { return strings.HasPrefix(other+"/", name+"/") }
+	isInside := func(other string) bool { return isAtOrBelow(other, name) }
+
+	// A web server often reads the data that another service writes.
+	inputs := slices.DeleteFunc(slices.Clone(w.outline.ReadOnly), func(other string) bool {
+		return other == name || (dataDirectory.MatchString(path.Base(name)) && !isSourceName(other))
+	})
+
 	switch {
-	case name == "." || slices.ContainsFunc(slices.Concat(w.outline.Read, w.outline.Inputs), isInside):
+	case name == "." || slices.ContainsFunc(slices.Concat(w.outline.Read, w.outline.Builds, inputs), isInside):
 		return false
 	case l.isInRepository() && hasContent(l.git(ctx, name, "ls-tree", "-rz", "--name-only", "HEAD")):
 		return false
@@ -70,7 +76,7 @@ func (w *siteWriter) isData(ctx context.Context, l location, name string) bool {
 	info, err := os.Stat(filepath.Join(l.dir, name))
 	switch {
 	case err != nil || !info.IsDir():
-		return !compose.IsSettingsName(name) && !codeName.MatchString(name)
+		return !isSourceName(name)
 	case dataDirectory.MatchString(path.Base(name)):
 		return true
 	case settingsDirectory.MatchString(path.Base(name)) || l.has(path.Join(name, "index.html")):
@@ -78,12 +84,18 @@ func (w *siteWriter) isData(ctx context.Context, l location, name string) bool {
 	}
 
 	files := filesBelow(filepath.Join(l.dir, name))
-	isBuilt := slices.ContainsFunc(w.outline.Inputs, func(dir string) bool { return dir == "." || strings.HasPrefix(name, dir+"/") })
+	isBuilt := slices.ContainsFunc(slices.Concat(w.outline.Builds, inputs), func(dir string) bool { return isAtOrBelow(name, dir) })
 	if isBuilt && slices.ContainsFunc(files, codeName.MatchString) {
 		return false
 	}
 	return len(files) == 0 || len(lists.Filter(files, compose.IsSettingsName)) < len(files)
 }
+
+func isSourceName(name string) bool {
+	return compose.IsSettingsName(name) || codeName.MatchString(name)
+}
+
+func isAtOrBelow(name, dir string) bool { return dir == "." || strings.HasPrefix(name+"/", dir+"/") }
 
 // filesBelow returns the first files of a directory, and the directories that cannot be read.
 func filesBelow(dir string) (names []string) {

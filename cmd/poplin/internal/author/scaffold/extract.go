@@ -184,8 +184,10 @@ var (
 	inConnection = regexp.MustCompile(`;(\w+=)([^;"'\n]+)`)
 	// inSettings matches a field of JSON or YAML.
 	inSettings = regexp.MustCompile(`(?m)(?:^ *|")([\w.-]+)(?:": *|: +)("[^"\n]+"|'[^'\n]+'|[^\s"'{\[|>]\S*$)`)
+	// inSubscript matches an assignment of Ruby, PHP or Python, as in config['password'] = "PASSWORD".
+	inSubscript = regexp.MustCompile(`\[['"](\w+)['"]\] *= *("[^"\n]+"|'[^'\n]+')`)
 	// inClient matches the short options of the clients of MySQL and Redis.
-	inClient = regexp.MustCompile(`\b((?:mysql|mariadb)[\w-]*\s(?:.*?\s)?-p|(?:redis|valkey)-cli\s(?:.*?\s)?-a +)` +
+	inClient = regexp.MustCompile(`\b((?:mysql|mariadb)[\w-]*\s(?:[^;&|\n]*?\s)?-p|(?:redis|valkey)-cli\s(?:[^;&|\n]*?\s)?-a +)` +
 		`("[^"]+"|'[^']+'|[^\s;&"']+)`)
 	inDefault = regexp.MustCompile(`\$\{(\w+):?-((?:[^${}]|\$\$)+)\}`)
 )
@@ -203,7 +205,7 @@ func (e *extractor) rewrite(s scalar) (text string, ok bool) {
 
 	value = e.replaceParts(value, inURL, func(scheme string) string { return scheme + "_password" })
 	value = e.replaceParts(value, inClient, func(string) string { return "password" })
-	for _, form := range []*regexp.Regexp{inConnection, inOptions, inSettings} {
+	for _, form := range []*regexp.Regexp{inConnection, inOptions, inSettings, inSubscript} {
 		value = e.replaceParts(value, form, func(option string) string { return strings.TrimRight(option, " =") })
 	}
 	value = e.replaceRepeated(value)
@@ -234,12 +236,16 @@ func (e *extractor) replaceParts(value string, form *regexp.Regexp, nameOf func(
 	return value
 }
 
-// replaceRepeated replaces the passwords that have moved from other values.
-// It skips short ones and plain words such as postgres, which may also be the name of a user or an image.
+// isDistinctive is false for a short password, and for a plain word such as postgres, which may also name a user or an image.
+func isDistinctive(password string) bool {
+	return len(password) >= 8 && strings.Trim(password, "abcdefghijklmnopqrstuvwxyz_-") != ""
+}
+
+// replaceRepeated replaces the distinctive passwords that have moved from other values.
 func (e *extractor) replaceRepeated(value string) string {
 	for _, v := range e.moved {
 		escaped := strings.ReplaceAll(v.value, "$", "$$")
-		if len(v.value) >= 8 && strings.Trim(v.value, "abcdefghijklmnopqrstuvwxyz_-") != "" && strings.Contains(value, escaped) {
+		if isDistinctive(v.value) && strings.Contains(value, escaped) {
 			alone := regexp.MustCompile(`(^|[\s"':=/,]|\s-p)` + regexp.QuoteMeta(escaped) + `($|[\s"'@;&,/])`)
 			value = alone.ReplaceAllString(value, "${1}$${"+v.name+"}${2}")
 		}
@@ -267,7 +273,8 @@ func (e *extractor) replaceDefaults(owner, value string) string {
 }
 
 // inComment matches a variable that is commented out.
-var inComment = regexp.MustCompile(`(?m)^[ \t]*#[ \t#-]*["']?([A-Z][A-Z0-9_]*)(?:: +|=)["']?([^\s"']+)["']?[ \t]*\r?$`)
+var inComment = regexp.MustCompile(
+	`(?m)^[ \t]*#[ \t#-]*["']?([A-Z][A-Z0-9_]*|\w+[_.][\w.]+)(?:: +|=)["']?([^\s"']+)["']?[ \t]*(?: #.*)?\r?$`)
 
 // rewriteFile returns a file without its passwords, and the places of those that stay.
 func (e *extractor) rewriteFile(content []byte, scalars []scalar) (edited []byte, stuck []string) {

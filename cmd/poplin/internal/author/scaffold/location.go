@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -109,7 +107,7 @@ func (l location) lists(ctx context.Context, name string, flags ...string) bool 
 }
 
 // keepSecrets keeps passwords out of commits, and says how they get to the host.
-func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
+func (w *siteWriter) keepSecrets(ctx context.Context, l location, data []string) error {
 	if w.Encrypt != nil {
 		if err := secrets.FindProgram(); err != nil {
 			return err
@@ -118,9 +116,13 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
 	}
 
 	isOffered := false
-	for _, name := range slices.Concat(w.outline.EnvFiles, w.outline.Secrets) {
+	private := slices.Concat(w.outline.EnvFiles, w.outline.Secrets, w.mounted)
+
+	for _, name := range private {
 		if l.isInRepository() && l.lists(ctx, name) {
-			w.checkTracked(l, name)
+			if !w.checkTracked(l, name) {
+				w.note("Warning: git tracks %s, so it should have no passwords", filepath.Join(w.Dir, l.inTree, name))
+			}
 			if l.isInPlace() {
 				continue
 			}
@@ -155,33 +157,8 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
 	if isOffered {
 		w.note("Or repeat this command with --encrypt: then git has the passwords, encrypted, and hosts get them from there.")
 	}
-	w.ignoreOtherEnvFiles(l)
+	w.ignoreOtherEnvFiles(ctx, l, slices.Concat(private, data))
 	return nil
-}
-
-// checkTracked refuses an env file or a secret that git tracks, if it has passwords.
-func (w *siteWriter) checkTracked(l location, name string) {
-	file := filepath.Join(w.Dir, l.inTree, name)
-
-	if names := lists.Without(passwordsIn(file), w.project.Secrets.Public); len(names) > 0 {
-		w.need("git tracks %s, which has %s; run `%s`, and change the passwords that were pushed",
-			file, strings.Join(names, ", "), text.Command("git rm --cached %s", file))
-		return
-	}
-	w.note("Warning: git tracks %s, so it should have no passwords", file)
-}
-
-// otherEnvName matches .env.production and db.env.
-var otherEnvName = regexp.MustCompile(`^\.env\b|\.env$`)
-
-// ignoreOtherEnvFiles has git ignore the env files with passwords that are beside the compose file, although it does not name them.
-func (w *siteWriter) ignoreOtherEnvFiles(l location) {
-	for _, name := range lists.Without(l.namesInRepository(), w.outline.EnvFiles) {
-		if otherEnvName.MatchString(name) && sops.PlainName(name) == "" && len(passwordsIn(filepath.Join(l.dir, name))) > 0 {
-			w.ignored = append(w.ignored, path.Join(l.inTree, name))
-			w.note("%s has passwords, so git ignores it.", filepath.Join(w.Dir, l.inTree, name))
-		}
-	}
 }
 
 // noteCopy says how a file of this machine gets to the host.
@@ -191,7 +168,7 @@ func (w *siteWriter) noteCopy(name, file string) {
 
 	w.note("%s stays out of git. Copy it to the host before you push:", name)
 	w.note("  %s", text.Command("cat %s | ", file)+w.sshCommand(create))
-	if slices.Contains(w.outline.Secrets, name) {
+	if slices.Contains(w.outline.Secrets, name) || slices.Contains(w.mounted, name) {
 		w.note("  If its container does not run as root, give the copy to that user with chown.")
 	}
 }

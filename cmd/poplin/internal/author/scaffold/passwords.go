@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -31,7 +30,7 @@ type composeFile struct {
 func (w *siteWriter) movePasswords(ctx context.Context, l location) error {
 	e := &extractor{known: deployer.NewVariables(nil, w.dotEnv), mentioned: map[string]bool{}}
 
-	running := lists.First(w.config.Projects, func(p *schema.Project) bool { return p.Path == l.inTree })
+	running := w.projectAt(l)
 	if running != nil {
 		e.public = running.Secrets.Public
 	}
@@ -70,6 +69,11 @@ func (w *siteWriter) movePasswords(ctx context.Context, l location) error {
 		return nil
 	}
 	return w.extendDotEnv(ctx, l, e.moved, names)
+}
+
+// projectAt returns the Project whose path is the user's directory, or nil.
+func (w *siteWriter) projectAt(l location) *schema.Project {
+	return lists.First(w.config.Projects, func(p *schema.Project) bool { return p.Path == l.inTree })
 }
 
 // readComposeFiles returns those of the project. If withUnused is true, it adds the others that a commit would have, such as
@@ -162,7 +166,13 @@ func (w *siteWriter) extendDotEnv(ctx context.Context, l location, moved []varia
 		w.dotEnv = former
 	}
 	present := deployer.NewVariables(nil, w.dotEnv)
-	w.dotEnv = withVariables(w.dotEnv, lists.Filter(moved, func(v variable) bool { return present.Expand("${"+v.name+"+set}") == "" }))
+	for _, v := range moved {
+		if present.Expand("${"+v.name+"+set}") == "" {
+			w.dotEnv = withVariables(w.dotEnv, []variable{v})
+		} else if present.Expand("$"+v.name) != v.value {
+			w.note("Warning: %s keeps its own value of %s, which differs from that in the compose file", file, v.name)
+		}
+	}
 
 	w.edits = append(w.edits, edit{path: name, former: former, content: w.dotEnv, isPrivate: true})
 	w.ignored = append(w.ignored, name)
@@ -180,24 +190,6 @@ func withVariables(dotEnv []byte, variables []variable) []byte {
 		content = append(content, v.String()+newlineOf(dotEnv)...)
 	}
 	return content
-}
-
-var envLine = regexp.MustCompile(`(?m)^\s*(?:export +)?([\w.-]+) *[=:] *(.*)`)
-
-// passwordsIn returns the variables of a plain env file that have passwords.
-func passwordsIn(file string) (names []string) {
-	content, _ := os.ReadFile(file) // a missing file has none
-	if sops.IsEncryptedEnv(content) {
-		return nil
-	}
-
-	for _, match := range envLine.FindAllStringSubmatch(string(text.Decode(content)), -1) {
-		value, _, _ := strings.Cut(match[2], " #")
-		if deployer.IsPassword(match[1], strings.Trim(value, "\"' \r")) {
-			names = append(names, match[1])
-		}
-	}
-	return names
 }
 
 func (c *Change) isLink(name string) bool {

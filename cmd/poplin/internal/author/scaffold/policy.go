@@ -69,6 +69,10 @@ func (w *siteWriter) addPolicy() error {
 	}
 
 	w.note("Only the proxies and its own pods reach the project. To admit others, edit or delete %s.", filepath.Join(w.Dir, file))
+	if shared := lists.Without(w.outline.SharedNetworks, []string{"poplin"}); len(shared) > 0 {
+		w.note("Warning: other containers on the Docker network %s reach it past that policy; remove the network unless you need that",
+			quoteAll(shared))
+	}
 	if mode := w.config.PolicyMode(); mode != schema.PolicyEnforce {
 		w.note("Warning: that has no effect while the Cluster's networkPolicy is %s", mode)
 	}

@@ -51,6 +51,7 @@ func (w *siteWriter) readProject(ctx context.Context) error {
 		return err
 	}
 	data := w.keepData(ctx, l)
+	w.mounted = w.mountedSecrets(ctx, l, data)
 
 	if !l.isInPlace() {
 		if err := w.copyFiles(l, data); err != nil {
@@ -66,7 +67,7 @@ func (w *siteWriter) readProject(ctx context.Context) error {
 	}
 	w.chooseNode()
 
-	if err := w.keepSecrets(ctx, l); err != nil {
+	if err := w.keepSecrets(ctx, l, data); err != nil {
 		return err
 	}
 	w.noteData(l, data)
@@ -125,7 +126,8 @@ func (w *siteWriter) nameProject(l location) {
 	}
 }
 
-// copyFiles copies compose files that need no others, except for data. Only the user can tell which of the others belong into git.
+// copyFiles copies compose files that need no others, except for data and passwords.
+// Only the user can tell which of the others belong into git.
 func (w *siteWriter) copyFiles(l location, data []string) error {
 	target := filepath.Join(w.Dir, w.project.Path)
 
@@ -136,7 +138,7 @@ func (w *siteWriter) copyFiles(l location, data []string) error {
 		return errTaken
 	}
 
-	if used := lists.Filter(lists.Without(w.outline.Paths, data), l.has); len(used) > 0 {
+	if used := lists.Filter(lists.Without(w.outline.Paths, slices.Concat(data, w.mounted)), l.has); len(used) > 0 {
 		w.need("the compose file uses other files beside it: %s\n"+
 			"Make the directory %s, copy it there with those, and use --compose %[2]s",
 			quoteAll(used), target)

@@ -64,6 +64,8 @@ type siteWriter struct {
 	rewritten map[string][]byte
 	// dotEnvFile is the .env that has got these passwords, or "".
 	dotEnvFile string
+	// mounted are the files with passwords that containers mount.
+	mounted []string
 	// ignored are the new paths for .gitignore, and hostFiles those that the user must copy to the host.
 	ignored, hostFiles []string
 	// opened has the entries that Publish names, by service.
@@ -322,6 +324,9 @@ func (w *siteWriter) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// Hosts will get these files, although their encrypted forms may not exist yet.
+	config.Projects[i].Secrets.HostFiles = append(config.Projects[i].Secrets.HostFiles, w.mounted...)
 
 	found := compose.CheckProjects(ctx, tree, config.Projects[i:i+1], clone.OpenWorkTree(ctx, tree.Resolved))
 	if found.Errors() > 0 {

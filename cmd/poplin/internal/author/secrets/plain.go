@@ -24,6 +24,9 @@ var (
 	sampleName = regexp.MustCompile(`(?i)(example|sample|template|dist|test|testing)(\.env)?$`)
 )
 
+// IsEnvName reports whether a path is usual for an env file that has real values.
+func IsEnvName(name string) bool { return envName.MatchString(name) && !sampleName.MatchString(name) }
+
 // CheckPlain finds the passwords that a commit of the work tree, or of what is staged, would leave readable. It searches the files of
 // the Projects, and the env files beside them. This is a guess, so hosts never run it. No message has a value.
 func CheckPlain(ctx context.Context, dir string, projects []*schema.Project, work *clone.WorkTree) (found schema.Diagnostics) {
@@ -121,7 +124,7 @@ func (s *plainSearch) search(read func(origin string) []byte) {
 	d := deliveryOf(s.project, s.origins, read)
 
 	for _, name := range d.Files {
-		if slices.Contains(d.Inputs.EnvFiles, name) || (envName.MatchString(name) && !sampleName.MatchString(name)) {
+		if slices.Contains(d.Inputs.EnvFiles, name) || IsEnvName(name) {
 			s.searchEnvFile(name, d.Read(name))
 		}
 	}
