@@ -23,8 +23,12 @@ const (
 // CloseProjectsDir creates and closes ProjectsDir, unless a project has been there. Readable reports the consequence of a failure.
 func (h *Host) CloseProjectsDir() {
 	err := os.MkdirAll(h.ProjectsDir, openMode)
-	if err == nil && len(h.projectDirs()) == 0 && mayClose(h.ProjectsDir) {
+	switch {
+	case err != nil || len(h.projectDirs()) > 0:
+	case mayClose(h.ProjectsDir):
 		err = closeToOthers(h.ProjectsDir)
+	case hasDefaultOwner(h.ProjectsDir): // the lines of `poplin site add` have created it
+		deploy.GiveToReaders(h.ProjectsDir)
 	}
 
 	if err != nil {
@@ -58,9 +62,11 @@ func isOpen(dir string) bool {
 }
 
 // mayClose reports whether a directory is open, and nobody has chosen an owner or a group for it.
-func mayClose(dir string) bool {
+func mayClose(dir string) bool { return isOpen(dir) && hasDefaultOwner(dir) }
+
+func hasDefaultOwner(dir string) bool {
 	var stat syscall.Stat_t
-	return isOpen(dir) && syscall.Stat(dir, &stat) == nil && int(stat.Uid) == os.Geteuid() && int(stat.Gid) == os.Getegid()
+	return syscall.Stat(dir, &stat) == nil && int(stat.Uid) == os.Geteuid() && int(stat.Gid) == os.Getegid()
 }
 
 func closeToOthers(dir string) error {

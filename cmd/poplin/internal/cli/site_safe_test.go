@@ -262,3 +262,34 @@ func TestSiteAddWarnsOfSharedNetwork(t *testing.T) {
 	})
 	expectCommand(t, exit.Done, `containers on the Docker network "proxy" reach`, addSite("a.example.com --compose a")...)
 }
+
+func TestSiteAddGivesEachSiteItsOwnNetworks(t *testing.T) {
+	const content = `services: {web: {expose: [80], networks: [default, back, proxy]}}
+networks: {default: {name: app}, back: {name: back, driver: bridge}, proxy: {name: traefik, external: true}}`
+	inWebClone(t, map[string]string{"../a/compose.yaml": content})
+
+	args := addSite("a.example.com --compose ../a")
+	expectCommand(t, exit.Done, `containers on the Docker network "proxy" reach`, args...)
+	wantParts(t, "compose/a/poplin.web-80.yaml", `networks:
+  "back": {name: !reset null}
+  "default": {name: !reset null}
+`)
+	wantRepeatable(t, args)
+}
+
+func TestSiteAddTellsDataFromWhatIsMountedBesideIt(t *testing.T) {
+	inWebClone(t, map[string]string{
+		"a/compose.yaml": `services: {web: {expose: [80],
+  volumes: ["./data:/data", "./data/site.yml:/site.yml:ro", "./initdb:/docker-entrypoint-initdb.d"]}}`,
+		"a/data/site.yml": "title: Shop", "a/data/orders.csv": "a customer", "a/initdb/schema.sql": "create table orders ();",
+	})
+
+	args := addSite("a.example.com --compose a")
+	expectCommand(t, exit.Done, "-- data | ssh root@alpha", args...)
+	wantParts(t, "projects/a.yaml", `host-files: "data/site.yml"`)
+
+	if files := stagedFiles(t); files["a/data/orders.csv"] != "" || files["a/initdb/schema.sql"] == "" {
+		t.Errorf("git gets %q", slices.Sorted(maps.Keys(files)))
+	}
+	wantRepeatable(t, args)
+}

@@ -49,8 +49,8 @@ type Outline struct {
 	Writable, ReadOnly []string
 	// Builds are the paths that builds read.
 	Builds []string
-	// SharedNetworks are the keys of the networks that other projects can join, because they are external or have a name.
-	SharedNetworks []string
+	// ExternalNetworks and NamedNetworks are the keys of the networks that other projects can join. A named one is not external.
+	ExternalNetworks, NamedNetworks []string
 }
 
 // Service is a service of an Outline.
@@ -114,11 +114,13 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	private := slices.Concat(o.EnvFiles, o.Secrets)
 	o.Paths = slices.DeleteFunc(c.named, func(name string) bool { return slices.Contains(private, name) })
 	for _, list := range []*[]string{
-		&o.Profiles, &o.Inactive, &o.Secrets, &o.Paths, &o.Writable, &o.ReadOnly, &o.Builds, &o.Read, &o.SharedNetworks,
+		&o.Profiles, &o.Inactive, &o.Secrets, &o.Paths, &o.Writable, &o.ReadOnly, &o.Builds, &o.Read, &o.ExternalNetworks, &o.NamedNetworks,
 	} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
+
+	o.NamedNetworks = lists.Without(o.NamedNetworks, o.ExternalNetworks)
 	return o, nil
 }
 
@@ -178,10 +180,13 @@ func (o *Outline) addService(c *projectChecker, name string, s *service) {
 	}
 }
 
+// initScripts is where the images of PostgreSQL, MySQL and MongoDB read the scripts for a new database. They never write there.
+const initScripts = "/docker-entrypoint-initdb.d"
+
 func (o *Outline) addMount(m mount, dir string) {
 	switch name, isRelative := m.inCheckout(dir); {
 	case !isRelative || path.IsAbs(m.source):
-	case m.readOnly:
+	case m.readOnly || strings.HasPrefix(m.target, initScripts):
 		o.ReadOnly = append(o.ReadOnly, name)
 	default:
 		o.Writable = append(o.Writable, name)
@@ -195,8 +200,10 @@ func (o *Outline) addFiles(c *projectChecker) {
 
 		for _, document := range f.Documents {
 			for key, network := range document.Field("networks").Fields() {
-				if isTrue(network.Field("external").Text()) || network.Field("name").Text() != "" {
-					o.SharedNetworks = append(o.SharedNetworks, key)
+				if external := network.Field("external"); isTrue(external.Text()) || external.Field("name").Text() != "" {
+					o.ExternalNetworks = append(o.ExternalNetworks, key)
+				} else if name := network.Field("name").Text(); name != "" && name != "poplin" {
+					o.NamedNetworks = append(o.NamedNetworks, key)
 				}
 			}
 		}

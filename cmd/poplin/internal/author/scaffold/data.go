@@ -2,6 +2,7 @@ package scaffold
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -61,9 +63,9 @@ func (w *siteWriter) keepData(ctx context.Context, l location) (data []string) {
 func (w *siteWriter) isData(ctx context.Context, l location, name string) bool {
 	isInside := func(other string) bool { return isAtOrBelow(other, name) }
 
-	// A web server often reads the data that another service writes.
+	// A web server often reads the data that another service writes, and many programs keep their settings among their data.
 	inputs := slices.DeleteFunc(slices.Clone(w.outline.ReadOnly), func(other string) bool {
-		return other == name || (dataDirectory.MatchString(path.Base(name)) && !isSourceName(other))
+		return other == name || (dataDirectory.MatchString(path.Base(name)) && isInside(other))
 	})
 
 	switch {
@@ -96,6 +98,10 @@ func isSourceName(name string) bool {
 }
 
 func isAtOrBelow(name, dir string) bool { return dir == "." || strings.HasPrefix(name+"/", dir+"/") }
+
+func isBelowAny(name string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return isAtOrBelow(name, dir) })
+}
 
 // filesBelow returns the first files of a directory, and the directories that cannot be read.
 func filesBelow(dir string) (names []string) {
@@ -161,6 +167,13 @@ func (w *siteWriter) noteData(l location, data []string) {
 	}
 
 	// Docker would mount a new directory in place of a missing file.
+	for _, name := range w.outline.ReadOnly {
+		info, err := os.Stat(filepath.Join(l.dir, name))
+		if err == nil && !info.IsDir() && isBelowAny(name, directories) {
+			w.hostFiles = lists.AppendNew(w.hostFiles, name)
+			w.note("The host needs %s, which is among the data.", name)
+		}
+	}
 	if len(files) > 0 {
 		w.hostFiles = append(w.hostFiles, files...)
 		w.note("The host needs the files among them. Stop the project here, and copy them before you push:")
@@ -174,18 +187,51 @@ func (w *siteWriter) noteData(l location, data []string) {
 
 // tarCommand returns a line that copies some paths to the host with their owners, unless the host has one of them.
 func (w *siteWriter) tarCommand(l location, names []string) string {
-	onHost := path.Join("/srv/poplin", w.project.NameOnHost())
+	onHost := path.Join(deploy.ProjectsDir, w.project.NameOnHost())
 	flags := "-cf"
 	if slices.ContainsFunc(names, (&Change{Dir: l.dir}).isLink) {
 		flags = "-chf"
 	}
 
 	pack := text.Command("tar -C %s %s - --", l.dir, flags)
-	unpack := text.Command("mkdir -p %s && cd %s", onHost, onHost)
+	if !canRead(os.DirFS(l.dir), names) {
+		pack = "sudo " + pack
+	}
+	unpack := makeOnHost(onHost) + text.Command(" && cd %s", onHost)
 
 	for _, name := range names {
 		pack += text.Command(" %s", name)
 		unpack += text.Command(" && test ! -e %s", name)
 	}
-	return pack + " | " + w.sshCommand(unpack+" && tar --numeric-owner -xf - || { echo Not copied; false; }")
+	return pack + " | " + w.sshCommand(unpack+" && tar --numeric-owner -xf - || { echo Not copied: the host has it already, or tar has failed; false; }")
+}
+
+// makeOnHost returns the command that makes a directory of a project. On a new host, it keeps other users out of all projects.
+func makeOnHost(dir string) string {
+	return text.Command("mkdir -pm750 %s && mkdir -p %s", deploy.ProjectsDir, dir)
+}
+
+// canRead reports whether this user may read the first files below some paths. A database gives its files to a user of its own.
+func canRead(tree fs.FS, names []string) bool {
+	const limit = 1000
+
+	isReadable, count := true, 0
+	for _, name := range names {
+		_ = fs.WalkDir(tree, name, func(name string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Type().IsRegular() {
+				var f fs.File
+				if f, err = tree.Open(name); err == nil {
+					f.Close()
+				}
+			}
+
+			isReadable = isReadable && !errors.Is(err, fs.ErrPermission)
+			if count++; count > limit || !isReadable {
+				return fs.SkipAll
+			}
+			return nil
+		})
+		count = 0
+	}
+	return isReadable
 }

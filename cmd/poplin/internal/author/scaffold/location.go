@@ -163,8 +163,8 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location, data []string)
 
 // noteCopy says how a file of this machine gets to the host.
 func (w *siteWriter) noteCopy(name, file string) {
-	onHost := path.Join("/srv/poplin", w.project.NameOnHost(), name)
-	create := text.Command("mkdir -p %s && umask 077 && dd of=%s conv=excl status=none", path.Dir(onHost), onHost)
+	onHost := path.Join(deploy.ProjectsDir, w.project.NameOnHost(), name)
+	create := makeOnHost(path.Dir(onHost)) + text.Command(" && umask 077 && dd of=%s conv=excl status=none", onHost)
 
 	w.note("%s stays out of git. Copy it to the host before you push:", name)
 	w.note("  %s", text.Command("cat %s | ", file)+w.sshCommand(create))

@@ -69,7 +69,7 @@ func (w *siteWriter) addPolicy() error {
 	}
 
 	w.note("Only the proxies and its own pods reach the project. To admit others, edit or delete %s.", filepath.Join(w.Dir, file))
-	if shared := lists.Without(w.outline.SharedNetworks, []string{"poplin"}); len(shared) > 0 {
+	if shared := lists.Without(w.outline.ExternalNetworks, []string{"poplin"}); len(shared) > 0 {
 		w.note("Warning: other containers on the Docker network %s reach it past that policy; remove the network unless you need that",
 			quoteAll(shared))
 	}
@@ -129,9 +129,7 @@ func (w *siteWriter) proxyNamespaces() (names []string) {
 
 // policyRisk returns the reason why the policy could cut off a client, or "".
 func (w *siteWriter) policyRisk() string {
-	isSelected := slices.ContainsFunc(w.config.Services, w.isSelectedBy)
-	isJoined := slices.ContainsFunc(w.outline.Services, func(s compose.Service) bool { return slices.Contains(s.Networks, "poplin") })
-	if w.former != nil || isSelected || isJoined {
+	if w.mayRunAlready() {
 		return "the project may run already, and have other clients"
 	}
 
@@ -147,6 +145,27 @@ func (w *siteWriter) policyRisk() string {
 		}
 	}
 	return ""
+}
+
+// mayRunAlready reports whether the documents or the compose files show that the project is part of the cluster.
+func (w *siteWriter) mayRunAlready() bool {
+	isJoined := slices.ContainsFunc(w.outline.Services, func(s compose.Service) bool { return slices.Contains(s.Networks, "poplin") })
+	return w.former != nil || isJoined || slices.ContainsFunc(w.config.Services, w.isSelectedBy)
+}
+
+// ownNetworks returns the part of a compose file that takes the names off the networks of a new project, or "". Docker would
+// give one network to all projects that use its name, and no policy holds there.
+func (w *siteWriter) ownNetworks() string {
+	if w.mayRunAlready() || len(w.outline.NamedNetworks) == 0 {
+		return ""
+	}
+	w.note("The network %s loses its name, so that no other project shares it.", quoteAll(w.outline.NamedNetworks))
+
+	content := "# Projects whose networks have the same name would reach each other.\nnetworks:\n"
+	for _, key := range w.outline.NamedNetworks {
+		content += fmt.Sprintf("  %q: {name: !reset null}\n", key)
+	}
+	return content
 }
 
 // isSelectedBy reports whether a Service leads to the project.

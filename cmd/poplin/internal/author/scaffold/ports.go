@@ -103,7 +103,7 @@ func (w *siteWriter) checkHostNetwork() (err error) {
 }
 
 // closePorts takes the port of the site, and those that the proxy needs, off the host. It binds the other ports of a new project
-// to loopback. The user's files stay as they are.
+// to loopback, and gives it networks of its own. The user's files stay as they are.
 func (w *siteWriter) closePorts(ctx context.Context) error {
 	closed, err := w.portsToClose()
 	if err != nil {
@@ -129,6 +129,11 @@ func (w *siteWriter) closePorts(ctx context.Context) error {
 		entries := lists.Map(closed, func(p compose.Port) string { return p.Entry })
 		w.note("%s no longer publishes %s on the host, because visitors come through the proxy.", w.Service, strings.Join(entries, ", "))
 	}
+	if content != "" {
+		content = portsFile + content
+	}
+	content += w.ownNetworks()
+
 	if err := w.reopenPorts(); err != nil || content == "" {
 		return err
 	}
@@ -137,7 +142,7 @@ func (w *siteWriter) closePorts(ctx context.Context) error {
 		w.note("From now on, change these ports in %s, or open one with --publish PORT.", w.portsFileName())
 	}
 	w.project.Files = append(slices.Clone(w.outline.Files), w.portsFileName())
-	return w.Create(schema.File{Path: path.Join(w.project.Path, w.portsFileName()), Content: []byte(portsFile + content)})
+	return w.Create(schema.File{Path: path.Join(w.project.Path, w.portsFileName()), Content: []byte(content)})
 }
 
 // portsToClose returns the entries of the site's service that lead past the proxy, or that have one of its ports.

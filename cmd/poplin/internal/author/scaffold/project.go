@@ -138,9 +138,10 @@ func (w *siteWriter) copyFiles(l location, data []string) error {
 		return errTaken
 	}
 
-	if used := lists.Filter(lists.Without(w.outline.Paths, slices.Concat(data, w.mounted)), l.has); len(used) > 0 {
+	isNeeded := func(name string) bool { return l.has(name) && !isBelowAny(name, data) }
+	if used := lists.Filter(lists.Without(w.outline.Paths, w.mounted), isNeeded); len(used) > 0 {
 		w.need("the compose file uses other files beside it: %s\n"+
-			"Make the directory %s, copy it there with those, and use --compose %[2]s",
+			"Copy them and the compose file to a new directory %s, and use --compose %[2]s",
 			quoteAll(used), target)
 	}
 

@@ -223,8 +223,12 @@ func (w *siteWriter) checkOtherNames() error {
 		case !isSame[r.Application] || r.Host == w.Host:
 		case isRestricted && len(w.Users) == 0:
 			return fmt.Errorf("%s restricts who reaches %s, and this name would admit everybody; add --user", r.Host, w.Service)
-		case !isRestricted && len(w.Users) > 0:
+		case isRestricted || len(w.Users) == 0:
+		case r.IsOpenOnPurpose(r.Root()):
 			w.note("Warning: %s still leads everybody to %s; see %s", r.Host, w.Service, r.Place)
+		default:
+			w.note("Warning: %s will answer 403, because it leads to %s without the password; add --user for that name too, or %s",
+				r.Host, w.Service, r.HowToOpen(r.Root()))
 		}
 	}
 	return nil
