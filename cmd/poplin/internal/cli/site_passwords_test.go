@@ -245,6 +245,6 @@ func TestSiteAddKeepsTheModeOfAComposeFile(t *testing.T) {
 	inWebClone(t, map[string]string{"a/compose.yaml": "services: {web: {expose: [80], environment: {PASSWORD: hunter2}}}"})
 	sh(t, "chmod 600 a/compose.yaml")
 
-	expectCommand(t, exit.Done, "Changed a/compose.yaml", addSite("a.example.com --compose a")...)
+	expectCommand(t, exit.Done, "Changed … a/compose.yaml", addSite("a.example.com --compose a")...)
 	sh(t, "ls -l a/compose.yaml | grep -q '^-rw-------'")
 }

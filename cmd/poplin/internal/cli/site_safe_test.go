@@ -46,7 +46,7 @@ func wantParts(t *testing.T, file string, parts ...string) {
 func wantRepeatable(t *testing.T, args []string) {
 	t.Helper()
 	before := filesHere(t)
-	if expectCommand(t, exit.Done, "Kept sites/", args...); !maps.Equal(before, filesHere(t)) {
+	if expectCommand(t, exit.Done, "Kept … sites/", args...); !maps.Equal(before, filesHere(t)) {
 		t.Error("the repeated command has changed files")
 	}
 	expectCommand(t, exit.Done, "", "validate", "--strict", ".")
@@ -182,7 +182,7 @@ func TestSiteAddRefusesHostNetwork(t *testing.T) {
 func TestSiteAddWritesPolicy(t *testing.T) {
 	inWebClone(t, map[string]string{"../a/compose.yaml": "services: {web: {ports: [80]}}"})
 	args := addSite("a.example.com --compose ../a")
-	expectCommand(t, exit.Done, "Created policies/a.yaml", args...)
+	expectCommand(t, exit.Done, "Created … policies/a.yaml", args...)
 	wantRepeatable(t, args)
 
 	p := documentsHere(t).Policies[0]

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -33,9 +34,14 @@ func inWebCluster(t *testing.T, files map[string]string, flags ...string) {
 // expectCommand checks the exit code of a command, and a part of its output. The input is a password.
 func expectCommand(t *testing.T, code int, part string, args ...string) {
 	t.Helper()
-	if got, out, errs := commandWithInput(t, []byte("open sesame\n"), args...); got != code || !strings.Contains(out+errs, part) {
+	if got, out, errs := commandWithInput(t, []byte("open sesame\n"), args...); got != code || !hasPart(out+errs, part) {
 		t.Fatalf("%q: code %d, want %d and %q:\n%s%s", args, got, code, part, out, errs)
 	}
+}
+
+// hasPart reports whether an output contains a text, in which " … " stands for any part of a line.
+func hasPart(output, part string) bool {
+	return regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(part), " … ", " .*")).MatchString(output)
 }
 
 func filesHere(t *testing.T) map[string]string {
@@ -140,7 +146,7 @@ services:
 			must(t, err)
 			must(t, bcrypt.CompareHashAndPassword([]byte(config.Secrets[0].Users["ada"]), []byte("open sesame")))
 
-			if expectCommand(t, exit.Done, "Kept sites/", args...); !maps.Equal(files, filesHere(t)) {
+			if expectCommand(t, exit.Done, "Kept … sites/", args...); !maps.Equal(files, filesHere(t)) {
 				t.Error("the repeated command has changed files")
 			}
 		})
@@ -149,8 +155,8 @@ services:
 
 func TestSiteAddExtendsOnlyItsOwnProject(t *testing.T) {
 	inWebCluster(t, map[string]string{"a/compose.yaml": "services: {web: {ports: [80]}, api: {ports: [81]}, admin: {ports: [82]}}"})
-	expectCommand(t, exit.Done, "Created projects/a.yaml", addSite("a.example.com --compose a --service web")...)
-	expectCommand(t, exit.Done, "Extended projects/a.yaml", addSite("b.example.com --compose a --port 81 --user ada")...)
+	expectCommand(t, exit.Done, "Created … projects/a.yaml", addSite("a.example.com --compose a --service web")...)
+	expectCommand(t, exit.Done, "Extended … projects/a.yaml", addSite("b.example.com --compose a --port 81 --user ada")...)
 
 	_, config, err := scaffold.ReadDocuments(".")
 	must(t, err)
@@ -242,7 +248,7 @@ services:
 
 	must(t, os.WriteFile("../a/.env", []byte(`COMPOSE_PROFILES="app, data"`), 0o600))
 	expectCommand(t, exit.Done, `db publishes "5432:5432" only`, args...)
-	expectCommand(t, exit.Done, "Kept sites/", args...)
+	expectCommand(t, exit.Done, "Kept … sites/", args...)
 	expectCommand(t, exit.Done, "", "validate", "--strict", ".")
 
 	if document := filesHere(t)["projects/a.yaml"]; !strings.Contains(document, `profiles: ["app", "data"]`) {

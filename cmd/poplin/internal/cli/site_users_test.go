@@ -24,7 +24,7 @@ func addUsers(t *testing.T, code int, part, flags, passwords string) {
 	before := filesHere(t)
 
 	got, out, errs := commandWithInput(t, []byte(passwords), addSite("a.example.com "+flags)...)
-	if got != code || !strings.Contains(out+errs, part) {
+	if got != code || !hasPart(out+errs, part) {
 		t.Fatalf("%s: code %d, want %d and %q:\n%s%s", flags, got, code, part, out, errs)
 	}
 	if code != exit.Done && !maps.Equal(before, filesHere(t)) {
@@ -80,9 +80,9 @@ func TestSiteAddAddsUsers(t *testing.T) {
 		addUsers(t, exit.Usage, "give it in UTF-8", "--compose a --node alpha --user ada", undecodable)
 	}
 	addUsers(t, exit.Done, "the users ada, bob", "--compose a --node alpha --user ada --user bob", "one\r\ntwo")
-	addUsers(t, exit.Done, "Extended sites/", "--compose a --user eve", "three\n")
+	addUsers(t, exit.Done, "Extended … sites/", "--compose a --user eve", "three\n")
 	addUsers(t, exit.Done, "the users ada, bob, dan, eve", "--user ada --user dan", "one\nfour\n")
-	addUsers(t, exit.Done, "Kept sites/", "--compose a --user bob", "two\n")
+	addUsers(t, exit.Done, "Kept … sites/", "--compose a --user bob", "two\n")
 	addUsers(t, exit.Usage, "bob has another password", "--user joe --user bob", "five\nother\n")
 	addUsers(t, exit.Usage, "exists with other content", "--compose a", "")
 
@@ -94,7 +94,7 @@ func TestSiteAddGivesOpenSiteAPassword(t *testing.T) {
 	inClusterWithProject(t)
 	addUsers(t, exit.Done, "everybody", "--compose a --node alpha", "")
 	addUsers(t, exit.Usage, "no password yet; add --compose", "--user ada", "one\n")
-	addUsers(t, exit.Done, "Created a/poplin.web-80.yaml", "--compose a --user ada", "one\n")
+	addUsers(t, exit.Done, "Created … a/poplin.web-80.yaml", "--compose a --user ada", "one\n")
 	expectPasswords(t, map[string]string{"ada": "one"})
 
 	// The documented way to change a password.
@@ -112,7 +112,7 @@ func TestSiteAddKeepsEditsAroundUsers(t *testing.T) {
 		return strings.NewReplacer("\n", "\r\n", "    ada:", "      ada:").Replace("# mine\n"+s) + tail
 	})
 	addUsers(t, exit.Usage, "give only --user", "--compose a --user bob", "two\n")
-	addUsers(t, exit.Done, "Extended sites/", "--user bob", "two\n")
+	addUsers(t, exit.Done, "Extended … sites/", "--user bob", "two\n")
 	expectPasswords(t, map[string]string{"ada": "one", "bob": "two"})
 
 	got := filesHere(t)[siteOfUsers]

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,9 +22,10 @@ import (
 // Change is a set of files that are written together.
 type Change struct {
 	// Dir is the directory of the documents.
-	Dir   string
-	edits []edit
-	notes []string
+	Dir          string
+	edits        []edit
+	notes        []string
+	instructions []string
 }
 
 // edit is the new content of a file. former is nil for a new one.
@@ -112,7 +114,12 @@ func (c *Change) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
-// Write writes the files, and prints a line for each. If that fails, or check does afterwards, it restores all of them.
+// instruct adds a line about what the user must do. Those lines come last.
+func (c *Change) instruct(format string, args ...any) {
+	c.instructions = append(c.instructions, fmt.Sprintf(format, args...))
+}
+
+// Write writes the files, and prints their names. If that fails, or check does afterwards, it restores all of them.
 func (c *Change) Write(ctx context.Context, out io.Writer, check func() error) error {
 	root, err := os.OpenRoot(c.Dir)
 	if err != nil {
@@ -120,13 +127,13 @@ func (c *Change) Write(ctx context.Context, out io.Writer, check func() error) e
 	}
 	defer root.Close()
 
-	var lines []string
+	byVerb := map[string][]string{}
 	for i, e := range c.edits {
 		verb, err := e.apply(root)
 		if err != nil {
 			return errors.Join(err, undo(root, c.edits[:i]))
 		}
-		lines = append(lines, verb+" "+filepath.Join(c.Dir, e.path))
+		byVerb[verb] = append(byVerb[verb], filepath.Join(c.Dir, e.path))
 		if !e.isPrivate && isIgnored(ctx, c.Dir, e.path) {
 			c.note("Warning: git ignores %s, so hosts would not get it; commit it with `git add --force`", filepath.Join(c.Dir, e.path))
 		}
@@ -136,7 +143,17 @@ func (c *Change) Write(ctx context.Context, out io.Writer, check func() error) e
 		return errors.Join(err, undo(root, c.edits))
 	}
 
-	for _, line := range append(lines, c.notes...) {
+	var lines []string
+	for _, verb := range slices.Sorted(maps.Keys(byVerb)) {
+		lines = append(lines, verb+" "+strings.Join(byVerb[verb], ", "))
+	}
+
+	lines = append(lines, c.notes...)
+	if len(c.instructions) > 0 {
+		lines = slices.Concat(lines, []string{""}, c.instructions)
+	}
+
+	for _, line := range lines {
 		fmt.Fprintln(out, schema.Printable(line))
 	}
 	return nil

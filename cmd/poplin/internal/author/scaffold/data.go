@@ -171,17 +171,17 @@ func (w *siteWriter) noteData(l location, data []string) {
 		info, err := os.Stat(filepath.Join(l.dir, name))
 		if err == nil && !info.IsDir() && isBelowAny(name, directories) {
 			w.hostFiles = lists.AppendNew(w.hostFiles, name)
-			w.note("The host needs %s, which is among the data.", name)
+			w.instruct("The host needs %s, which is among the data.", name)
 		}
 	}
 	if len(files) > 0 {
 		w.hostFiles = append(w.hostFiles, files...)
-		w.note("The host needs the files among them. Stop the project here, and copy them before you push:")
-		w.note("  %s", w.tarCommand(l, files))
+		w.instruct("The host needs the files among the data. Stop the project here, and copy them before you push:")
+		w.instruct("  %s", w.tarCommand(l, files))
 	}
 	if len(directories) > 0 {
-		w.note("The host starts with empty directories. To take your data along, stop the project here, and run this before you push:")
-		w.note("  %s", w.tarCommand(l, directories))
+		w.instruct("The host starts with empty directories. To take your data along, stop the project here, and run this before you push:")
+		w.instruct("  %s", w.tarCommand(l, directories))
 	}
 }
 

@@ -155,7 +155,7 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location, data []string)
 	}
 
 	if isOffered {
-		w.note("Or repeat this command with --encrypt: then git has the passwords, encrypted, and hosts get them from there.")
+		w.instruct("Or repeat this command with --encrypt: then git has the passwords, encrypted, and hosts get them from there.")
 	}
 	w.ignoreOtherEnvFiles(ctx, l, slices.Concat(private, data))
 	return nil
@@ -166,10 +166,10 @@ func (w *siteWriter) noteCopy(name, file string) {
 	onHost := path.Join(deploy.ProjectsDir, w.project.NameOnHost(), name)
 	create := makeOnHost(path.Dir(onHost)) + text.Command(" && umask 077 && dd of=%s conv=excl status=none", onHost)
 
-	w.note("%s stays out of git. Copy it to the host before you push:", name)
-	w.note("  %s", text.Command("cat %s | ", file)+w.sshCommand(create))
+	w.instruct("%s stays out of git. Copy it to the host before you push:", name)
+	w.instruct("  %s", text.Command("cat %s | ", file)+w.sshCommand(create))
 	if slices.Contains(w.outline.Secrets, name) || slices.Contains(w.mounted, name) {
-		w.note("  If its container does not run as root, give the copy to that user with chown.")
+		w.instruct("  If its container does not run as root, give the copy to that user with chown.")
 	}
 }
 

@@ -251,9 +251,9 @@ func (w *siteWriter) addRoute() error {
 	}
 
 	w.note("https://%s/ will lead %s to port %d of %s on %s.", w.Host, visitors, w.Port, w.Service, strings.Join(w.project.Nodes, ", "))
-	w.note("Point that name to %s in DNS. Then commit and push.", strings.Join(w.proxyNodes(), ", "))
+	w.instruct("Point %s to %s in DNS. Then commit and push.", w.Host, strings.Join(w.proxyNodes(), ", "))
 	if len(w.config.Projects) == 0 {
-		w.note("%s", needsDeployer)
+		w.instruct("%s", needsDeployer)
 	}
 	return nil
 }
