@@ -35,10 +35,21 @@ func (index bypassIndex) has(b schema.RouteBypass, matches func(schema.RouteBypa
 func compareBypasses(c *contract.Comparison, before, after *schema.Config) map[string]bool {
 	earlier, later := indexBypasses(before), indexBypasses(after)
 
+	// Two patterns have many paths in common. Where these are closed, one stands for all.
+	isReported := map[[2]*schema.Route]bool{}
+	isFirst := func(b schema.RouteBypass) bool {
+		pair := [2]*schema.Route{b.Route, b.Guard}
+		was := isReported[pair]
+		isReported[pair] = true
+		return !was
+	}
+
 	bypassing := map[string]bool{}
 	for _, b := range after.Bypasses {
 		bypassing[routeText(b.Route)] = true
-		if !earlier.has(b, func(old schema.RouteBypass) bool { return old.Lacks == b.Lacks && old.IsClosed == b.IsClosed }) {
+
+		isNew := !earlier.has(b, func(old schema.RouteBypass) bool { return old.Lacks == b.Lacks && old.IsClosed == b.IsClosed })
+		if isNew && (!b.IsClosed || isFirst(b)) {
 			c.Add(contract.HarmfulIf(!b.IsIntended), "%s%s", b, contract.Either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
 		}
 	}
@@ -59,7 +70,7 @@ func compareBypasses(c *contract.Comparison, before, after *schema.Config) map[s
 			continue
 		}
 
-		if !later.has(b, func(schema.RouteBypass) bool { return true }) {
+		if !later.has(b, func(schema.RouteBypass) bool { return true }) && isFirst(b) {
 			c.Add(contract.Outage, "%s serves %s of %s to all clients, because %s no longer protects it",
 				routeText(now), schema.Printable(b.Path), now.Application, b.Guard.URL())
 		}
