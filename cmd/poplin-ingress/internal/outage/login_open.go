@@ -53,10 +53,11 @@ func (s *state) noteLoginServer(r *Route, old *state) {
 	}
 }
 
-// HasOpenLogin reports whether a request that the login server has admitted must be refused, because that admits everybody.
+// HasOpenLogin reports whether the route is closed because its login server admits everybody. The proxy calls it for each
+// request that the server has admitted.
 //
-// The request waits for a check if it is the first one for this server, or an anonymous one after a pause. Otherwise strangers
-// would enter until Watcher.Run has noticed.
+// Watcher.Run checks the server only after a delay, during which strangers would enter. So two kinds of requests wait for a
+// check here: the first request for a new server, and an anonymous request if the last check is older than Limits.Calm.
 func (r *Route) HasOpenLogin(request *http.Request) bool {
 	if !r.ClosesOpenLogin() {
 		return false
