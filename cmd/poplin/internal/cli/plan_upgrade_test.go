@@ -26,8 +26,8 @@ func TestPlanOfUpgradeHasClosedRoutes(t *testing.T) {
 	const password = nginx + "auth-type: basic, " + nginx + "auth-secret: users"
 
 	site := func(name, metadata, spec string) string {
-		return fmt.Sprintf(`--- {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: %[1]s, %s}, spec: {%s rules: [{host: %[1]s.test,
-  http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: app, port: {number: 80}}}}]}}]}}
+		return fmt.Sprintf(`--- {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: %[1]s, %s}, spec: {%s
+  rules: [{host: %[1]s.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: app, port: {number: 80}}}}]}}]}}
 `, name, metadata, spec)
 	}
 	write := func(sites ...string) {

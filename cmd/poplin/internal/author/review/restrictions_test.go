@@ -175,6 +175,7 @@ func TestLossesOfRestrictions(t *testing.T) {
 
 	const intended, origin = "web.poplin/open-paths: /admin", "nginx.ingress.kubernetes.io/cors-allow-origin: https://b.test"
 	www := strings.Replace(another(ranges, "a: b", "a.test", "www.a.test", "/admin", "/"), "name: other", "name: www", 1)
+	wwwWithTLS := strings.Replace(www, "rules:", "tls: [{}]\n  rules:", 1)
 	pattern := func(path string) string {
 		return another(ranges, "nginx.ingress.kubernetes.io/use-regex: 'true'", "a.test", "b.test", "/admin", path)
 	}
@@ -195,7 +196,7 @@ func TestLossesOfRestrictions(t *testing.T) {
 		"second name":                      {restricted, restricted + another(ranges, "a: b", "a.test", "b.test", "/admin", "/"), true, false},
 		"second name on purpose":           {restricted, restricted + another(ranges, intended, "a.test", "b.test", "/admin", "/"), false, false},
 		"second name that has run":         {restricted + www, restricted + www + another("a.test", "b.test"), false, false},
-		"second name with HTTPS":           {restricted + www, restricted + strings.Replace(www, "rules:", "tls: [{}]\n  rules:", 1), false, false},
+		"second name with HTTPS":           {restricted + www, restricted + wwwWithTLS, false, false},
 		"origin for a restricted site":     {restricted, edited(ranges, ranges+"\n    "+cors+"\n    "+origin), true, false},
 		"pattern of a second name grows":   {restricted + pattern("/admin/(a)"), restricted + pattern("/admin/(a|z)"), true, false},
 		"renamed":                          {restricted, another(), false, false},

@@ -203,7 +203,9 @@ func (w *siteWriter) tarCommand(l location, names []string) string {
 		pack += text.Command(" %s", name)
 		unpack += text.Command(" && test ! -e %s", name)
 	}
-	return pack + " | " + w.sshCommand(unpack+" && tar --numeric-owner -xf - || { echo Not copied: the host has it already, or tar has failed; false; }")
+
+	unpack += " && tar --numeric-owner -xf - || { echo Not copied: the host has it already, or tar has failed; false; }"
+	return pack + " | " + w.sshCommand(unpack)
 }
 
 // makeOnHost returns the command that makes a directory of a project. On a new host, it keeps other users out of all projects.

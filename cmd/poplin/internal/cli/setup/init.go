@@ -88,7 +88,8 @@ func (f *initFlags) register(c *cobra.Command) {
 			"Whoever starts a container can join any Service")
 	c.Flags().BoolVar(&f.mesh, "mesh", false, "start a mesh across sites, with this host as its relay")
 	c.Flags().BoolVar(&f.ingress, "ingress", false, "serve web sites from Docker's containers, instead of hello (default with --host)")
-	c.Flags().StringVar(&f.acmeServer, "acme-server", scaffold.LetsEncrypt, "with --ingress, the `URL` of the authority that issues certificates")
+	c.Flags().StringVar(&f.acmeServer, "acme-server", scaffold.LetsEncrypt,
+		"with --ingress, the `URL` of the authority that issues certificates")
 	c.Flags().StringVar(&f.stateDir, "state-dir", cmdutil.DefaultStateDir,
 		"directory for persistent state, in which --mesh creates the host's key")
 	_ = c.RegisterFlagCompletionFunc("runtime-pods", cobra.FixedCompletions(initEngines(), cobra.ShellCompDirectiveNoFileComp)) // it exists
