@@ -8,6 +8,9 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
+// toUTF16 is a filter for ASCII. It writes a byte order mark first.
+const toUTF16 = `{ printf '\377\376'; sed -z 's/./&\x00/g'; }`
+
 // inShop defines the commands with which the cases change the Project, and enters its directory.
 const inShop = `cd network/compose/shop
 	web() { echo "services: {web: {image: shop, $1}}" >compose.yaml; }
@@ -38,7 +41,7 @@ func TestValidateFindsPlainPasswords(t *testing.T) {
 		"staged, deleted":   {dotEnv + "git add .env; rm .env", found + ".env:1"},
 		"first commit":      {dotEnv + "git checkout -q --orphan new", found + ".env:1"},
 		"from Windows":      {plain + `printf '\357\273\277# a\r\nA="b\r\nc"\r\nexport DB_PASSWORD = "hunter"\r\n' >.env`, found + ".env:4"},
-		"UTF-16":            {plain + "echo DB_PASSWORD=hunter2 | iconv -t UTF-16 >.env", found + ".env:1"},
+		"UTF-16":            {plain + "echo DB_PASSWORD=hunter2 | " + toUTF16 + " >.env", found + ".env:1"},
 		"single quotes":     {plain + `echo "DB_PASSWORD='\$hunter'" >.env`, found + ".env:1"},
 		"env_file":          {"echo DB_PASSWORD=hunter2 >db.conf; web 'env_file: [{path: db.conf}]'", found + "db.conf:1"},
 		"unused":            {"echo DB_PASSWORD=hunter2 >.env.production", found + ".env.production:1"},
@@ -87,7 +90,7 @@ func TestUndeliveredPasswordsFailValidateAndPlan(t *testing.T) {
 		"no decrypt":       {"decrypt", "shop/.sops.env is encrypted, but the Project does not decrypt.*`decrypt: true`.*`decrypt: false`"},
 		"other name":       {"mv .sops.env enc.env", "shop/enc.env is encrypted, but .*rename it to .sops.env"},
 		"neither":          {"mv .sops.env enc.env; decrypt", "shop/enc.env is encrypted, but .*rename it to .sops.env.*`decrypt: true`"},
-		"UTF-16":           {"iconv -t UTF-16 .sops.env >enc.env; rm .sops.env", "shop/enc.env is encrypted, but"},
+		"UTF-16":           {toUTF16 + " <.sops.env >enc.env; rm .sops.env", "shop/enc.env is encrypted, but"},
 		"mounted":          {mountsKey, "shop/key.enc is encrypted, but .*secrets.poplin/keep-encrypted"},
 		"env_file":         {"web 'env_file: [{path: .sops.env, required: false}]'", "only in its decrypted form"},
 		"mount":            {"web 'volumes: [./.sops.env:/e]'", "only in its decrypted form"},
