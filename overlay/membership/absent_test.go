@@ -15,15 +15,15 @@ func TestAbsentAfterChangeOfFamily(t *testing.T) {
 	c := newTestCore(t, Settings{})
 	r := c.record("node-2", "10.244.2.0/24")
 	r.Gossip, r.Underlay = v4, []netip.Addr{v4.Addr(), v6.Addr()}
-	c.records.Put(r)
-	c.storeEntry(r.Entry)
+	c.peers.records.Put(r)
+	c.claims.storeEntry(r.Entry)
 
-	if got := c.absent(); !slices.Equal(got, []netip.AddrPort{v4}) {
+	if got := c.peers.absent(); !slices.Equal(got, []netip.AddrPort{v4}) {
 		t.Errorf("with IPv4, the node dials %v", got)
 	}
 
 	c.setStatus(gossip.Status{Address: netip.MustParseAddrPort("[2001:db8::1]:7946")})
-	if got := c.absent(); !slices.Contains(got, v6) {
+	if got := c.peers.absent(); !slices.Contains(got, v6) {
 		t.Errorf("with IPv6, the node dials only %v", got)
 	}
 }

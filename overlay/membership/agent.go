@@ -105,7 +105,7 @@ func Open(o Options) (*Agent, error) {
 	}
 	a := &Agent{core: c, inbox: gossip.NewInbox(), restored: new(c.self.announcement.Info)}
 	a.network = gossip.NewNetwork(o.Config, record.Metadata{ID: c.self.ID, Birth: c.self.Birth, Boot: c.self.boot}.Encode(), o.Timing.Rejoin, a.inbox)
-	c.out, c.count = a.network, a.inbox.Count
+	c.outbox.sender, c.dropped.count = a.network, a.inbox.Count
 	a.update()
 	return a, nil
 }
@@ -135,9 +135,9 @@ func openCore(o Options) (*core, error) {
 	c.self.boot = randomHex(4)
 	if c.self.Birth == 0 {
 		c.self.Birth = c.claims.clock.Next(o.Now())
-		c.claims.claimer.Birth = c.self.Birth
+		c.self.claimer.Birth = c.self.Birth
 	}
-	c.nextGeneration(c.self.Generation)
+	c.publisher.nextGeneration(c.self.Generation)
 	return c, nil
 }
 
@@ -149,10 +149,11 @@ func ReadState(dir string, s Settings) (peerlist.Snapshot, error) {
 		return peerlist.Snapshot{}, fmt.Errorf("gossip state: %w", err)
 	}
 	c := newCore(Options{StateDir: dir, Now: time.Now}, f)
-	s.FormerCIDRs = c.formerCIDRs(s.Policy)
-	c.settings, c.roster.known = s, true
+	s.FormerCIDRs = c.claims.formerCIDRs(s.Policy)
+	c.settings, c.peers.roster.known = s, true
 	if s.NodeKeys && s.PinnedOnly {
-		c.claims.ledger, c.claims.claimer.Claims = ledger.New(), nil
+		*c.claims.ledger = *ledger.New()
+		c.self.claimer.Claims = nil
 	}
 	return c.snapshot(), nil
 }
@@ -167,7 +168,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	networkCtx, stop := context.WithCancel(context.Background())
 	wg.Go(func() { a.network.Run(networkCtx) })
 	if answer := a.core.opts.Answer; answer != nil {
-		wg.Go(func() { a.answerQuestions(ctx, a.core.questions, answer) })
+		wg.Go(func() { a.answerQuestions(ctx, a.core.questions.received, answer) })
 	}
 	defer wg.Wait()
 	defer stop()
@@ -222,26 +223,26 @@ func (a *Agent) logOverload() {
 
 // round handles all events and returns how long to wait for more.
 func (a *Agent) round() time.Duration {
-	events, before := a.inbox.Take(), a.core.duplicates
+	events, before := a.inbox.Take(), a.core.pace.duplicates
 	for _, event := range events {
 		a.core.handle(event)
 	}
 
 	// Gossip repeats deltas, most checksums are equal, and the rest of a round visits every peer.
-	onlyDuplicates := len(events) > 0 && a.core.duplicates-before == len(events)
+	onlyDuplicates := len(events) > 0 && a.core.pace.duplicates-before == len(events)
 	if wait := time.Until(a.due); onlyDuplicates && wait > 0 {
 		return wait
 	}
 
-	if wait := time.Until(a.collects); wait > 0 && !a.core.hasUrgentNews {
+	if wait := time.Until(a.collects); wait > 0 && !a.core.pace.hasUrgentNews {
 		a.due = time.Time{}
 		return wait
 	}
 
-	a.core.hasUrgentNews = false
+	a.core.pace.hasUrgentNews = false
 	wait := a.core.settle()
 	a.due = time.Now().Add(wait)
-	a.collects = time.Now().Add(a.core.routinePause())
+	a.collects = time.Now().Add(a.core.pace.routinePause())
 
 	a.network.Update(a.core.local())
 	a.update()
@@ -251,7 +252,7 @@ func (a *Agent) round() time.Duration {
 // update takes a new snapshot.
 func (a *Agent) update() {
 	s := a.core.snapshot()
-	earlier, versions := a.versions, a.core.recordVersions(s.Peers)
+	earlier, versions := a.versions, a.core.peers.recordVersions(s.Peers)
 	a.versions = &versions
 
 	// Comparing all records by reflection took as long as the rest of a round. With node keys, a verified
@@ -269,7 +270,7 @@ func (a *Agent) Configure(s Settings) { a.inbox.Put(func(c *core) { c.configure(
 func (a *Agent) Announce(n Announcement) {
 	n.Info, n.Pods = n.Info.Normalize(), record.NormalizePods(n.Pods)
 	a.inbox.Put(func(c *core) {
-		c.hasUrgentNews = c.hasUrgentNews || !reflect.DeepEqual(c.self.announcement, n)
+		c.pace.hasUrgentNews = c.pace.hasUrgentNews || !reflect.DeepEqual(c.self.announcement, n)
 		c.self.announcement = n
 	})
 }
@@ -290,7 +291,7 @@ func (a *Agent) Release(what string) error {
 		return fmt.Errorf("release %s: gossip is not running", what)
 	}
 	result := make(chan error, 1)
-	a.inbox.Put(func(c *core) { result <- c.release(what) })
+	a.inbox.Put(func(c *core) { result <- c.claims.release(what) })
 	select {
 	case err := <-result:
 		return err

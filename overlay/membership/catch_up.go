@@ -32,12 +32,12 @@ type catchUp struct {
 }
 
 // updateChecksum sums up the states of all records, in any order.
-func (c *core) updateChecksum() {
+func (x *exchange) updateChecksum() {
 	var sum uint64
 	var text []byte
 	hash := fnv.New64a()
 
-	for r := range c.records.All() {
+	for r := range x.peers.records.All() {
 		text = strconv.AppendUint(text[:0], r.Version, 10)
 		text = strconv.AppendUint(append(text, ' '), r.Generation, 10)
 		text = append(text, r.ID...)
@@ -46,49 +46,49 @@ func (c *core) updateChecksum() {
 		hash.Write(text)
 		sum += hash.Sum64()
 	}
-	c.catchUp.checksum = sum
+	x.catchUp.checksum = sum
 }
 
 // probeAnswer returns what this node appends to its answers to probes.
-func (c *core) probeAnswer() []byte {
-	switch state := c.self.record.State; {
+func (x *exchange) probeAnswer() []byte {
+	switch state := x.self.record.State; {
 	case state.Version == 0:
 		return nil
-	case c.isLarge() && !c.settings.NodeKeys:
-		return record.Encode(record.Checksum{State: state, Sum: c.catchUp.checksum})
+	case x.peers.members.isLarge() && !x.settings.NodeKeys:
+		return record.Encode(record.Checksum{State: state, Sum: x.catchUp.checksum})
 	default:
 		return record.Encode(state)
 	}
 }
 
 // onState has the record of a peer requested, unless this node has it in that state.
-func (c *core) onState(state ledger.State, now time.Time) {
-	if c.members.isAlive(state.Node) && !state.TooFarAhead(now) {
-		c.records.Expect(state, now)
+func (x *exchange) onState(state ledger.State, now time.Time) {
+	if x.peers.members.isAlive(state.Node) && !state.TooFarAhead(now) {
+		x.peers.records.Expect(state, now)
 	}
 }
 
 // onChecksum notes whether the checksum of a peer differs. The network reports each answer to a probe only once.
-func (c *core) onChecksum(m record.Checksum, now time.Time) {
-	c.onState(m.State, now)
+func (x *exchange) onChecksum(m record.Checksum, now time.Time) {
+	x.onState(m.State, now)
 
-	if m.Sum == c.catchUp.checksum {
-		c.catchUp.pause = 0
-		c.catchUp.other = record.Checksum{}
-		c.duplicates++
+	if m.Sum == x.catchUp.checksum {
+		x.catchUp.pause = 0
+		x.catchUp.other = record.Checksum{}
+		x.pace.duplicates++
 	} else {
-		c.catchUp.other = m
+		x.catchUp.other = m
 	}
 }
 
 // requestLater asks the last peer whose checksum has differed for its later records, if that is due.
-func (c *core) requestLater(now time.Time) {
-	s := &c.catchUp
-	if s.other.Sum == s.checksum || !c.members.isAlive(s.other.Node) {
+func (x *exchange) requestLater(now time.Time) {
+	s := &x.catchUp
+	if s.other.Sum == s.checksum || !x.peers.members.isAlive(s.other.Node) {
 		s.other = record.Checksum{}
 		return
 	}
-	if !c.joining.exchanged() || len(c.joining.requested) > 0 {
+	if !x.peers.joining.exchanged() || len(x.requested) > 0 {
 		return
 	}
 
@@ -99,25 +99,25 @@ func (c *core) requestLater(now time.Time) {
 		return
 	}
 
-	c.requestAll(s.other.Node)
+	x.requestAll(s.other.Node)
 	s.other = record.Checksum{}
 	s.asked = now
 	s.pause = min(max(2*s.pause, minCatchUpPause), maxCatchUpPause)
 }
 
 // onLaterRecord is called for a whole record that was news. If that answers requestLater, this node is late already.
-func (c *core) onLaterRecord(now time.Time) {
-	if now.Sub(c.catchUp.asked) < hurryTime && !lag.Overloaded() {
-		c.catchUp.pause = 0
-		c.hasUrgentNews = true
+func (x *exchange) onLaterRecord(now time.Time) {
+	if now.Sub(x.catchUp.asked) < hurryTime && !lag.Overloaded() {
+		x.catchUp.pause = 0
+		x.pace.hasUrgentNews = true
 	}
 }
 
 // requestAll asks a peer for all records that this node lacks, or has in an earlier state.
-func (c *core) requestAll(peer string) {
-	request := record.Request{From: c.self.Node}
-	for r := range c.records.All() {
+func (x *exchange) requestAll(peer string) {
+	request := record.Request{From: x.self.Node}
+	for r := range x.peers.records.All() {
 		request.Have = append(request.Have, r.State)
 	}
-	c.send(peer, request)
+	x.outbox.send(peer, request)
 }

@@ -3,11 +3,9 @@ package membership
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/gossip"
-	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -50,15 +48,25 @@ func (c conflicts) has(name string, now time.Time) bool {
 	return found && now.Sub(e.last) <= conflictTimeout && (e.certain || e.last.Sub(e.first) >= moveTimeout)
 }
 
-func (c *core) onConflict(e gossip.Conflict) {
+// namesakes finds hosts that share a name or an ID, and decides whether this node must be silent because of one.
+type namesakes struct {
+	opts     *Options
+	settings *Settings
+	self     *self
+	peers    *peerTable
+
+	conflicts conflicts
+}
+
+func (n *namesakes) onConflict(e gossip.Conflict) {
 	meta, err := record.DecodeMetadata(e.Meta)
-	if err != nil || e.Name == c.self.Node && meta.Boot == c.self.boot {
+	if err != nil || e.Name == n.self.Node && meta.Boot == n.self.boot {
 		return // in the second case it is this node, at its former address
 	}
-	id := c.self.ID
-	if e.Name != c.self.Node {
+	id := n.self.ID
+	if e.Name != n.self.Node {
 		id = ""
-		m := c.members.byName[e.Name]
+		m := n.peers.members.byName[e.Name]
 		if m != nil && m.meta.Boot == meta.Boot {
 			return // one daemon that changes its address, perhaps back and forth on probation
 		}
@@ -66,28 +74,28 @@ func (c *core) onConflict(e gossip.Conflict) {
 			id = m.meta.ID
 		}
 	}
-	c.addConflict(conflict{Conflict: e, meta: meta, sameID: id == meta.ID, certain: id != meta.ID && e.Address != e.Other})
+	n.addConflict(conflict{Conflict: e, meta: meta, sameID: id == meta.ID, certain: id != meta.ID && e.Address != e.Other})
 }
 
-func (c *core) addConflict(e conflict) {
-	now := c.now()
-	known := c.conflicts.has(e.Name, now)
-	c.conflicts.add(e, now)
-	if !known && c.conflicts.has(e.Name, now) {
-		c.opts.Log.Warn("two nodes have the same name", "node", e.Name, "address", e.Address.String(), "other", e.Other.String())
+func (n *namesakes) addConflict(e conflict) {
+	now := n.opts.Now()
+	known := n.conflicts.has(e.Name, now)
+	n.conflicts.add(e, now)
+	if !known && n.conflicts.has(e.Name, now) {
+		n.opts.Log.Warn("two nodes have the same name", "node", e.Name, "address", e.Address.String(), "other", e.Other.String())
 	}
 }
 
 // endConflictsAt forgets the conflicts of a host that has joined under a new name.
-func (c *core) endConflictsAt(newName string, address netip.AddrPort) {
-	for name, e := range c.conflicts {
+func (n *namesakes) endConflictsAt(newName string, address netip.AddrPort) {
+	for name, e := range n.conflicts {
 		if name == newName || e.Address == e.Other || (address != e.Address && address != e.Other) {
 			continue
 		}
 
-		delete(c.conflicts, name)
-		if name == c.self.Node {
-			c.self.stale = nil // the later records were those of that host
+		delete(n.conflicts, name)
+		if name == n.self.Node {
+			n.self.stale = nil // the later records were those of that host
 		}
 	}
 }
@@ -96,16 +104,16 @@ func (c *core) endConflictsAt(newName string, address netip.AddrPort) {
 // installation with this node's name still runs. If both announce one address, one of
 // them receives no gossip. They then contradict each other only at a push/pull, which
 // memberlist starts every 30 s or less often, and peers can miss each contradiction.
-func (c *core) conflictWitnesses(now time.Time) []netip.AddrPort {
-	e, found := c.conflicts[c.self.Node]
-	if !found || e.sameID || c.conflicts.has(c.self.Node, now) || now.Sub(e.last) > moveTimeout {
+func (n *namesakes) conflictWitnesses(now time.Time) []netip.AddrPort {
+	e, found := n.conflicts[n.self.Node]
+	if !found || e.sameID || n.conflicts.has(n.self.Node, now) || now.Sub(e.last) > moveTimeout {
 		return nil
 	}
 
 	var out []netip.AddrPort
-	alive, _ := c.members.alive(c.roster)
+	alive, _ := n.peers.alive()
 	for _, name := range alive[:min(len(alive), maxRequests)] {
-		out = append(out, c.members.byName[name].address)
+		out = append(out, n.peers.members.byName[name].address)
 	}
 	return out
 }
@@ -116,8 +124,8 @@ func (c *core) conflictWitnesses(now time.Time) []netip.AddrPort {
 //
 // It can also come back after a restart, until the member has refuted what others
 // remember of it. So one return proves nothing, and a clone needs moveTimeout.
-func (c *core) isTwin(name string, address netip.AddrPort, meta record.Metadata) bool {
-	m := c.members.byName[name]
+func (n *namesakes) isTwin(name string, address netip.AddrPort, meta record.Metadata) bool {
+	m := n.peers.members.byName[name]
 	if m == nil || !m.alive || m.address != address || m.meta.Boot == meta.Boot {
 		return false
 	}
@@ -127,48 +135,25 @@ func (c *core) isTwin(name string, address netip.AddrPort, meta record.Metadata)
 			twin = meta
 		}
 
-		isRepeated := c.now().Sub(c.conflicts[name].last) <= conflictTimeout
+		isRepeated := n.opts.Now().Sub(n.conflicts[name].last) <= conflictTimeout
 		certain := isRepeated && meta.ID != m.meta.ID
-		c.addConflict(conflict{Conflict: gossip.Conflict{Name: name, Address: address, Other: address}, meta: twin, certain: certain})
+		n.addConflict(conflict{Conflict: gossip.Conflict{Name: name, Address: address, Other: address}, meta: twin, certain: certain})
 	}
 	// The one that was installed first keeps the name.
-	return c.conflicts.has(name, c.now()) && c.conflicts[name].meta.Boot == meta.Boot
-}
-
-// If peers have a later record of this node staleLimit times within staleWindow,
-// another machine uses its ID.
-const (
-	staleWindow = time.Minute
-	staleLimit  = 3
-)
-
-// checkGeneration starts a new generation if a peer has a later record of this
-// node than the node has published. Then the state directory was restored from
-// a backup, or the node has a clone. boot is "" if it is not known.
-func (c *core) checkGeneration(known ledger.State, boot string, now time.Time) {
-	s := &c.self
-	isOwn := known.Version <= s.record.Version && (boot == s.boot || boot == "")
-	if known.Generation < s.Generation || known.Generation == s.Generation && isOwn {
-		return
-	}
-	s.stale = slices.DeleteFunc(s.stale, func(t time.Time) bool { return now.Sub(t) > staleWindow })
-	if len(s.stale) < staleLimit {
-		s.stale = append(s.stale, now)
-		c.nextGeneration(known.Generation)
-	}
+	return n.conflicts.has(name, n.opts.Now()) && n.conflicts[name].meta.Boot == meta.Boot
 }
 
 // findClone says where another machine uses this node's ID; "" if nowhere.
-func (c *core) findClone(now time.Time) string {
-	for name, m := range c.members.byName {
-		if m.alive && m.meta.ID == c.self.ID && m.meta.Boot != c.self.boot {
+func (n *namesakes) findClone(now time.Time) string {
+	for name, m := range n.peers.members.byName {
+		if m.alive && m.meta.ID == n.self.ID && m.meta.Boot != n.self.boot {
 			return fmt.Sprintf("%s at %s", name, m.address.Addr())
 		}
 	}
-	if e := c.conflicts[c.self.Node]; e.sameID && c.conflicts.has(c.self.Node, now) {
+	if e := n.conflicts[n.self.Node]; e.sameID && n.conflicts.has(n.self.Node, now) {
 		return e.Other.Addr().String()
 	}
-	if stale := c.self.stale; len(stale) == staleLimit && now.Sub(stale[0]) <= staleWindow {
+	if stale := n.self.stale; len(stale) == staleLimit && now.Sub(stale[0]) <= staleWindow {
 		return "another machine"
 	}
 	return ""
@@ -176,9 +161,9 @@ func (c *core) findClone(now time.Time) string {
 
 // mustNotPublish reports whether this node is a clone, or an older node with its
 // name is alive. Any member can make it look so, so with node keys only the key decides.
-func (c *core) mustNotPublish(now time.Time) bool {
-	if c.settings.NodeKeys {
+func (n *namesakes) mustNotPublish(now time.Time) bool {
+	if n.settings.NodeKeys {
 		return false
 	}
-	return c.findClone(now) != "" || c.conflicts.has(c.self.Node, now) && c.conflicts[c.self.Node].meta.Birth < c.self.Birth
+	return n.findClone(now) != "" || n.conflicts.has(n.self.Node, now) && n.conflicts[n.self.Node].meta.Birth < n.self.Birth
 }

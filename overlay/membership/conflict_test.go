@@ -35,7 +35,7 @@ func TestRumourOfFormerStartIsNoTwin(t *testing.T) {
 		options.Now = func() time.Time { return now }
 
 		c := newCore(options, files{identity: identity{ID: id("1"), Node: "node-1", Birth: 1}})
-		c.out = discard{}
+		c.outbox.sender = discard{}
 		c.configure(Settings{Retention: time.Hour})
 
 		for _, meta := range test.heard {

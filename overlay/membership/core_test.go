@@ -48,7 +48,7 @@ func openTestCore(dir string, s Settings) (*testCore, error) {
 		return nil, err
 	}
 	c.core = core
-	c.out, c.count = discard{}, func(reason string) { c.drops[reason]++ }
+	c.outbox.sender, c.dropped.count = discard{}, func(reason string) { c.drops[reason]++ }
 	c.configure(s)
 	c.setStatus(gossip.Status{Address: netip.MustParseAddrPort("192.0.2.1:7946")})
 	return c, nil
@@ -101,7 +101,7 @@ func TestRetention(t *testing.T) {
 	} {
 		c.at = c.at.Add(step.after)
 		c.settle()
-		_, known := c.records.Get(r.Key())
+		_, known := c.peers.records.Get(r.Key())
 		if got := c.owner("10.244.2.0/24"); got != step.owner || (c.snapshot().Peer("node-2") != nil) != step.peer || known != (step.known == 1) {
 			t.Errorf("after %v: owner %q, peers %v, known %v", step.after, got, c.snapshot().Peers, known)
 		}
@@ -153,7 +153,7 @@ func TestExternalNodesAreAlive(t *testing.T) {
 		t.Errorf("router is %+v", p)
 	}
 	c.settle()
-	if !c.joining.done || len(c.absent()) != 0 {
+	if !c.peers.joining.done || len(c.peers.absent()) != 0 {
 		t.Error("the core waits for an external node")
 	}
 }
@@ -231,7 +231,7 @@ func TestForgedState(t *testing.T) {
 			c.self.announcement.MTU = 1234
 			c.settle()
 			peer.handle(gossip.Message(record.Encode(record.Records{From: "node-1", Records: []record.Record{c.self.record}})))
-			if got, _ := peer.records.Get(c.self.key()); got.MTU != 1234 {
+			if got, _ := peer.peers.records.Get(c.self.key()); got.MTU != 1234 {
 				t.Errorf("the peer has %+v, want %+v", got.State, c.self.record.State)
 			}
 		})
@@ -326,7 +326,7 @@ func TestForeignClaims(t *testing.T) {
 	if got := c.snapshot().Owners; !slices.Equal(got, want) {
 		t.Errorf("owners %v after the pod ranges changed, want %v", got, want)
 	}
-	if err := c.saveLedger(); err != nil {
+	if err := c.store.saveLedger(); err != nil {
 		t.Fatal(err)
 	}
 	if s, err := ReadState(c.store.dir, next); err != nil || !slices.Equal(s.Owners, want) {
@@ -430,14 +430,14 @@ func TestInventedNodes(t *testing.T) {
 			c.meet(c.record("node-2", "10.244.2.0/24"))
 			flood(c)
 			size := 0
-			for r := range c.records.All() {
+			for r := range c.peers.records.All() {
 				size += r.EstimatedSize()
 			}
 			if count, _ := c.claims.ledger.Len(); size > maxAbsentSize+1<<20 || count > maxEntries || c.drops["overflow"] == 0 {
 				t.Errorf("%d entries, records of %d bytes, drops %v", count, size, c.drops)
 			}
 			c.meet(c.record("node-3", "10.244.3.0/24"))
-			if got := c.owner("10.244.3.0/24"); got != "node-3" || !c.records.Complete() {
+			if got := c.owner("10.244.3.0/24"); got != "node-3" || !c.peers.records.Complete() {
 				t.Errorf("the subnet of node-3 has the owner %q", got)
 			}
 			c.at = c.at.Add(forgetAfter)
@@ -525,7 +525,7 @@ func FuzzMessage(f *testing.F) {
 		}
 		c := newCore(Options{Config: gossip.Config{Log: slog.New(slog.DiscardHandler)}, StateDir: dir, Now: func() time.Time { return now }},
 			files{identity: identity{ID: strings.Repeat("1", ledger.IDLength), Node: "node-1", Birth: 1}})
-		c.out = discard{}
+		c.outbox.sender = discard{}
 		c.store.saved = now // do not write the ledger
 		c.configure(Settings{Retention: time.Hour})
 		c.handle(gossip.Member{Name: "node-2", Address: netip.MustParseAddrPort("192.0.2.2:7946"), Meta: record.Metadata{ID: head.ID, Boot: head.Boot}.Encode(), Alive: true})
@@ -598,23 +598,23 @@ func (l *requestLog) Send(_ string, _ netip.AddrPort, messages ...[]byte) {
 // before it joins, even if its first request is lost while a delta is missing.
 func TestJoinNeedsAllRecords(t *testing.T) {
 	c, sent := newTestCore(t, Settings{}), &requestLog{}
-	c.out = sent
+	c.outbox.sender = sent
 	former, peer := c.record("node-1", "10.244.1.0/24"), c.record("node-2", "10.244.2.0/24")
 	c.handle(gossip.Member{Name: peer.Node, Meta: record.Metadata{ID: peer.ID, Boot: peer.Boot}.Encode(), Alive: true})
-	c.records.Expect(peer.State, c.at)
-	c.requestRecords(c.at)
+	c.peers.records.Expect(peer.State, c.at)
+	c.exchange.requestRecords(c.at)
 	for range 4 {
 		sent.requests, c.at = nil, c.at.Add(requestEvery/2)
-		c.requestRecords(c.at)
+		c.exchange.requestRecords(c.at)
 		for _, r := range sent.requests {
 			answer := record.Records{From: peer.Node, Records: []record.Record{peer}}
 			if len(r.Nodes) == 0 {
 				answer.Records = append(answer.Records, former)
 			}
-			c.onRecords(answer, c.at)
+			c.exchange.onRecords(answer, c.at)
 		}
 	}
-	if _, known := c.records.Get(former.Key()); !known || !c.joining.exchanged() {
-		t.Errorf("former installation known: %v, joined: %v", known, c.joining.exchanged())
+	if _, known := c.peers.records.Get(former.Key()); !known || !c.peers.joining.exchanged() {
+		t.Errorf("former installation known: %v, joined: %v", known, c.peers.joining.exchanged())
 	}
 }

@@ -102,7 +102,7 @@ func TestEarlyAck(t *testing.T) {
 	for boot, counts := range map[string]bool{"": true, "restarted": false} {
 		c := newTestCore(t, Settings{Policy: ledger.Policy{SubnetLengthIPv4: 24, NeedsClaim: true}})
 		c.meet(c.record("node-2", "10.244.2.0/24"))
-		for i := 0; i < 100 && !c.claims.claimer.Has(ledger.Proposed); i++ {
+		for i := 0; i < 100 && !c.self.claimer.Has(ledger.Proposed); i++ {
 			c.at = c.at.Add(100 * time.Millisecond)
 			c.settle()
 		}
@@ -113,8 +113,8 @@ func TestEarlyAck(t *testing.T) {
 		c.handle(gossip.Member{Name: r.Node, Address: nodePort(3), Meta: meta.Encode(), Alive: true})
 
 		knowsClaim := slices.ContainsFunc(c.snapshot().Owners, func(o ledger.Owner) bool { return o.Node == r.Node })
-		if c.claims.hasAcked(r.Node) != counts || knowsClaim != counts {
-			t.Errorf("boot %q: acknowledged %v, knows the peer's claim %v", boot, c.claims.hasAcked(r.Node), knowsClaim)
+		if c.acks.hasAcked(r.Node) != counts || knowsClaim != counts {
+			t.Errorf("boot %q: acknowledged %v, knows the peer's claim %v", boot, c.acks.hasAcked(r.Node), knowsClaim)
 		}
 	}
 }
@@ -165,7 +165,7 @@ func TestWholeDeltaNeedsNoEarlierOne(t *testing.T) {
 		c.handle(gossip.Message(encodeDelta(delta, r)))
 
 		peer := c.snapshot().Peer("node-2")
-		if (peer.MTU == 1234) != test.isEnough || c.records.Complete() != test.isEnough || len(peer.Pods) > 0 {
+		if (peer.MTU == 1234) != test.isEnough || c.peers.records.Complete() != test.isEnough || len(peer.Pods) > 0 {
 			t.Errorf("%+v: MTU %d, pods %v", test, peer.MTU, peer.Pods)
 		}
 	}
@@ -222,7 +222,7 @@ func TestCrowdedClaimTriesPackets(t *testing.T) {
 			c.meet(asking)
 
 			sent := sentKinds{count: map[string]int{}}
-			c.out = sent
+			c.outbox.sender = sent
 			if isOverloaded {
 				lag.Observe(50 * time.Millisecond)
 			}

@@ -7,12 +7,27 @@
 //	        │                                       ▲
 //	        ▼                                       ▼
 //	      Agent ────────────▶ core ◀────────▶ gossip.Network
-//	        │                  ├─ roster     nodes that the documents name
-//	        ▼                  ├─ members    which nodes are alive
-//	     Snapshot              ├─ joining    how far this node has joined
-//	                           ├─ records    what each node publishes
-//	                           ├─ claims     which node owns which subnet
-//	                           └─ store      the state directory
+//	        │
+//	        ▼
+//	     Snapshot
+//
+// The core hands each event to the parts that it concerns. A part calls only those above it:
+//
+//	self          who this node is, and what it has published
+//	peerTable     which nodes there are, which are alive, and their records
+//	pace          how long to wait between two rounds
+//	store         writes the state directory
+//	outbox        sends messages, with seals where peers need them
+//	namesakes     finds hosts that share a name or an ID
+//	claims        keeps the ledger of all claims
+//	publisher     publishes this node's record
+//	intake        checks what other nodes send
+//	claimant      proposes, confirms and gives up this node's claims
+//	acknowledger  exchanges proposals and acknowledgements
+//	questions     matches questions and answers
+//	exchange      applies, requests and passes on the records of peers
+//	firstHand     replaces exchange if there are node keys
+//	reporter      makes the snapshot and its problems
 //
 // # Joining
 //

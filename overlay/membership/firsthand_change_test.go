@@ -57,7 +57,7 @@ func TestMissedSwitch(t *testing.T) {
 		c.nodes["node-1"].Configure(Settings{Policy: c.settings.Policy, Roster: c.settings.Roster, PrivateKeys: [][32]byte{privateKey(1)}})
 		c.wait("node-2 stops sealing", func() bool {
 			seals := make(chan bool)
-			c.nodes["node-2"].inbox.Put(func(c *core) { seals <- c.checksSeals("node-1") })
+			c.nodes["node-2"].inbox.Put(func(c *core) { seals <- c.outbox.checksSeals("node-1") })
 			return !<-seals
 		})
 	})
@@ -132,7 +132,7 @@ func TestJumpWithHead(t *testing.T) {
 	other.Stamp = ledger.StampOf(c.at.Add(72 * time.Hour))
 	c.receiveSealed(2, record.Delta{State: sender.State, Jump: true, Head: &other.Head})
 
-	if c.hasOtherClock("node-3", c.at) {
+	if c.peers.hasOtherClock("node-3", c.at) {
 		t.Errorf("problems: %v", c.snapshot().Problems)
 	}
 }

@@ -30,7 +30,7 @@ func TestOnlyANodeSpeaksForItself(t *testing.T) {
 		for _, kind := range []string{"delta", "records", "question"} {
 			t.Run(kind+" with "+test.name, func(t *testing.T) {
 				c := newTestCore(t, keyedSettings(1, 3))
-				c.questions = make(chan record.Question, 1)
+				c.questions.received = make(chan record.Question, 1)
 				c.meetVerified(3)
 				next := c.meetVerified(2)
 				next.Version++
@@ -47,7 +47,7 @@ func TestOnlyANodeSpeaksForItself(t *testing.T) {
 				c.handle(gossip.Message(message))
 				c.settle()
 
-				if believed := c.snapshot().Peer("node-2").MTU == next.MTU || len(c.questions) > 0; believed != test.believed {
+				if believed := c.snapshot().Peer("node-2").MTU == next.MTU || len(c.questions.received) > 0; believed != test.believed {
 					t.Errorf("believed: %t, want %t", believed, test.believed)
 				}
 			})
@@ -71,7 +71,7 @@ func TestReplayIsIgnored(t *testing.T) {
 			c.receiveSealed(2, record.Delta{State: first.State, Head: &first.Head})
 		}
 
-		if got := c.recordOf("node-2").MTU; got != want {
+		if got := c.peers.recordOf("node-2").MTU; got != want {
 			t.Fatalf("%s: MTU %d, want %d", when, got, want)
 		}
 	}

@@ -26,7 +26,7 @@ func TestOverloadedNodeAsksFewPeersAtOnce(t *testing.T) {
 		const peers = 49
 		c := newTestCore(t, keyedSettings(1, peers+1))
 		out := &sendCounter{}
-		c.out = out
+		c.outbox.sender = out
 
 		for i := 2; i <= peers+1; i++ {
 			r := c.record(nodeName(i), "10.244.2.0/24")

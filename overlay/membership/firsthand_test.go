@@ -110,7 +110,7 @@ func (a *arena) start(i int, wipe bool) {
 		a.t.Fatal(err)
 	}
 
-	c.out, a.cores[i] = a, c
+	c.outbox.sender, a.cores[i] = a, c
 	c.configure(keyedSettings(i, honest+1))
 	c.setStatus(gossip.Status{Address: nodePort(i)})
 	a.announce(i)
@@ -289,7 +289,7 @@ func (a *arena) checkLatest() {
 	for i := 1; i <= honest; i++ {
 		for k := 1; k <= honest; k++ {
 			want := a.cores[k].self.announcement.Pods
-			if got := a.cores[i].recordOf(nodeName(k)).Pods; i != k && !reflect.DeepEqual(got, want) {
+			if got := a.cores[i].peers.recordOf(nodeName(k)).Pods; i != k && !reflect.DeepEqual(got, want) {
 				a.t.Fatalf("node-%d knows %v of node-%d, want %v", i, got, k, want)
 			}
 		}

@@ -231,22 +231,6 @@ func (m *members) findTCPOnly(now time.Time, isWAN bool, out sender) []string {
 	return found
 }
 
-// alive lists the alive members of the roster, sorted by name, and when the
-// first of them came up.
-func (m *members) alive(r roster) (names []string, since time.Time) {
-	for name, known := range m.byName {
-		if !known.alive || !r.includes(name) {
-			continue
-		}
-		names = append(names, name)
-		if since.IsZero() || known.since.Before(since) {
-			since = known.since
-		}
-	}
-	slices.Sort(names)
-	return names, since
-}
-
 // state returns whether a node is alive, by its latest record, whose ID is "" if
 // there is none. If starting, the node may not have been dialled since this daemon
 // started, so a node that was alive before still counts as alive.
@@ -272,10 +256,7 @@ type joining struct {
 	exchangedAt time.Time // when it first had all records of a peer; zero: not yet
 	hadPeers    bool      // another node was known at some time, maybe in an earlier run
 	dialed      map[netip.AddrPort]bool
-	requested   map[string]time.Time // when peers were asked for records that this node lacks
-	postponed   *record.Summary      // the latest that an overloaded node got while a request was open
-	completed   time.Time            // when incomplete records were last requested
-	done        bool                 // all nodes and records are known
+	done        bool // all nodes and records are known
 }
 
 func (j *joining) exchanged() bool { return !j.exchangedAt.IsZero() }

@@ -142,7 +142,7 @@ func TestOverloadedCore(t *testing.T) {
 		c, out := newTestCore(t, Settings{}), &relayCounter{}
 		r := c.record("node-2", "10.244.2.0/24")
 		c.meet(r)
-		c.out = out
+		c.outbox.sender = out
 
 		for range 20 {
 			var delta record.Delta
@@ -192,14 +192,14 @@ func TestOldDigestIsNoAck(t *testing.T) {
 	c := newTestCore(t, Settings{Policy: ledger.Policy{SubnetLengthIPv4: 24, NeedsClaim: true}})
 	r := c.record("node-2", "10.244.2.0/24")
 	c.meet(r)
-	for i := 0; i < 100 && !c.claims.claimer.Has(ledger.Proposed); i++ {
+	for i := 0; i < 100 && !c.self.claimer.Has(ledger.Proposed); i++ {
 		c.at = c.at.Add(100 * time.Millisecond)
 		c.settle()
 	}
 
 	r.Version, r.Ledger = 2, c.claims.digest
 	c.handle(gossip.Message(record.Encode(record.Records{From: r.Node, Records: []record.Record{r}})))
-	if !c.claims.hasAcked("node-2") {
+	if !c.acks.hasAcked("node-2") {
 		t.Fatal("the same digest is no acknowledgement")
 	}
 
@@ -209,8 +209,8 @@ func TestOldDigestIsNoAck(t *testing.T) {
 		c.at = c.at.Add(time.Minute)
 		c.settle()
 	}
-	if !c.claims.claimer.Has(ledger.Proposed) {
-		t.Errorf("claims without a word from the returned peer: %v", c.claims.claimer.Claims)
+	if !c.self.claimer.Has(ledger.Proposed) {
+		t.Errorf("claims without a word from the returned peer: %v", c.self.claimer.Claims)
 	}
 }
 

@@ -26,23 +26,36 @@ const (
 // hurryTime is enough to wait for a late delta, and then to request its record.
 const hurryTime = time.Second
 
-func (c *core) isLarge() bool { return c.members.aliveCount > smallCluster }
+func (m *members) isLarge() bool { return m.aliveCount > smallCluster }
 
 // isCrowded reports whether this node is overloaded in a large cluster. Its peers then probably are, too.
-func (c *core) isCrowded() bool { return c.isLarge() && lag.Overloaded() }
+func (m *members) isCrowded() bool { return m.isLarge() && lag.Overloaded() }
 
 // forEachPeer returns a time that grows with the cluster. It spaces work whose cost does.
-func (c *core) forEachPeer(d time.Duration) time.Duration {
-	return time.Duration(len(c.members.byName)) * d
+func (m *members) forEachPeer(d time.Duration) time.Duration {
+	return time.Duration(len(m.byName)) * d
+}
+
+// pace decides how long a node waits between two rounds. The other parts tell it what kind of news has come.
+type pace struct {
+	opts     *Options
+	settings *Settings
+	members  *members
+
+	duplicates int // counts the messages that had no news
+	// hasUrgentNews says that the next call of settle must not wait for the routinePause.
+	hasUrgentNews bool
+	// hurries is until when there is no routinePause, because an urgent delta waits for its record.
+	hurries time.Time
 }
 
 // routinePause returns how long after a round the next one waits, unless there is urgent news.
 // With node keys there is no pause, because the requests for records have a pace of their own.
-func (c *core) routinePause() time.Duration {
-	if !c.isLarge() || c.settings.NodeKeys || (c.now().Before(c.hurries) && !lag.Overloaded()) {
+func (p *pace) routinePause() time.Duration {
+	if !p.members.isLarge() || p.settings.NodeKeys || (p.opts.Now().Before(p.hurries) && !lag.Overloaded()) {
 		return 0
 	}
-	return min(c.forEachPeer(routineWait)+2*lag.Allowance(), c.forEachPeer(maxRoutineWait))
+	return min(p.members.forEachPeer(routineWait)+2*lag.Allowance(), p.members.forEachPeer(maxRoutineWait))
 }
 
 // Without news, a node waits idleWaitPerPeer for each peer between two rounds, and at most maxIdleWait.
@@ -52,11 +65,11 @@ const (
 )
 
 // idlePause returns how long a node without news waits for its next round. With node keys, a round repeats open requests.
-func (c *core) idlePause() time.Duration {
-	if c.settings.NodeKeys || c.members.hasDeadline(c.now()) {
+func (p *pace) idlePause() time.Duration {
+	if p.settings.NodeKeys || p.members.hasDeadline(p.opts.Now()) {
 		return idleWait
 	}
-	return min(max(c.forEachPeer(idleWaitPerPeer), idleWait), maxIdleWait)
+	return min(max(p.members.forEachPeer(idleWaitPerPeer), idleWait), maxIdleWait)
 }
 
 // isUrgent reports whether the change of a record makes peers move connections to or from its node.

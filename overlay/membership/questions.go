@@ -16,8 +16,8 @@ func (a *Agent) Ask(ctx context.Context, peers []string, body json.RawMessage) m
 	id := randomHex(8)
 	question := &openQuestion{waiting: map[string]bool{}, answers: make(chan record.Answer, len(peers))}
 
-	a.inbox.Put(func(c *core) { c.ask(id, question, peers, body) })
-	defer a.inbox.Put(func(c *core) { delete(c.asked, id) })
+	a.inbox.Put(func(c *core) { c.questions.ask(id, question, peers, body) })
+	defer a.inbox.Put(func(c *core) { delete(c.questions.asked, id) })
 
 	out := map[string]json.RawMessage{}
 	for {
@@ -33,29 +33,40 @@ func (a *Agent) Ask(ctx context.Context, peers []string, body json.RawMessage) m
 	}
 }
 
+// questions matches the questions of this node with their answers, and queues the questions of peers.
+type questions struct {
+	self    *self
+	members *members
+	outbox  *outbox
+	dropped *dropCounter
+
+	asked    map[string]*openQuestion // by ID
+	received chan record.Question
+}
+
 // openQuestion is a question of this node. answers has room for all of them, and is closed after the last.
 type openQuestion struct {
 	waiting map[string]bool
 	answers chan record.Answer
 }
 
-func (c *core) ask(id string, question *openQuestion, peers []string, body json.RawMessage) {
+func (q *questions) ask(id string, question *openQuestion, peers []string, body json.RawMessage) {
 	for _, name := range peers {
-		if c.members.isAlive(name) {
+		if q.members.isAlive(name) {
 			question.waiting[name] = true
-			c.send(name, record.Question{From: c.self.Node, ID: id, Body: body})
+			q.outbox.send(name, record.Question{From: q.self.Node, ID: id, Body: body})
 		}
 	}
 
-	c.asked[id] = question
+	q.asked[id] = question
 	if len(question.waiting) == 0 {
 		close(question.answers)
 	}
 }
 
 // onAnswer accepts the first answer of each peer that was asked.
-func (c *core) onAnswer(a record.Answer) {
-	question := c.asked[a.ID]
+func (q *questions) onAnswer(a record.Answer) {
+	question := q.asked[a.ID]
 	if question == nil || !question.waiting[a.From] {
 		return
 	}
@@ -67,11 +78,11 @@ func (c *core) onAnswer(a record.Answer) {
 	}
 }
 
-func (c *core) onQuestion(q record.Question) {
+func (q *questions) onQuestion(question record.Question) {
 	select {
-	case c.questions <- q:
+	case q.received <- question:
 	default:
-		c.count("overflow")
+		q.dropped.count("overflow")
 	}
 }
 
@@ -84,15 +95,15 @@ func (a *Agent) answerQuestions(ctx context.Context, questions <-chan record.Que
 			return
 		case q := <-questions:
 			if body := answer(ctx, q.Body); body != nil {
-				a.inbox.Put(func(c *core) { c.reply(q, body) })
+				a.inbox.Put(func(c *core) { c.questions.reply(q, body) })
 			}
 		}
 	}
 }
 
-func (c *core) reply(q record.Question, body json.RawMessage) {
-	if c.members.isAlive(q.From) {
-		c.send(q.From, record.Answer{From: c.self.Node, ID: q.ID, Body: body})
+func (q *questions) reply(question record.Question, body json.RawMessage) {
+	if q.members.isAlive(question.From) {
+		q.outbox.send(question.From, record.Answer{From: q.self.Node, ID: question.ID, Body: body})
 	}
 }
 

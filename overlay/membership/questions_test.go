@@ -34,7 +34,7 @@ func TestPeersAnswerQuestions(t *testing.T) {
 func TestOnlyExpectedAnswersCount(t *testing.T) {
 	c, r := newRelay(t)
 	question := &openQuestion{waiting: map[string]bool{}, answers: make(chan record.Answer, 1)}
-	c.ask("1", question, []string{r.Node}, json.RawMessage("0"))
+	c.questions.ask("1", question, []string{r.Node}, json.RawMessage("0"))
 
 	sent := []record.Answer{{From: "stranger", ID: "1"}, {From: r.Node, ID: "2"}, {From: r.Node, ID: "1"}, {From: r.Node, ID: "1"}}
 	for i, a := range sent {

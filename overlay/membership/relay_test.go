@@ -15,22 +15,22 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// outbox collects the messages of a core by receiver; "" has the broadcasts.
-type outbox struct {
+// sentMessages collects the messages of a core by receiver; "" has the broadcasts.
+type sentMessages struct {
 	discard
 	to map[string]string
 }
 
-func (o outbox) Publish(message []byte)   { o.Broadcast(message) }
-func (o outbox) Broadcast(message []byte) { o.to[""] += string(message) }
-func (o outbox) Send(name string, _ netip.AddrPort, messages ...[]byte) {
+func (o sentMessages) Publish(message []byte)   { o.Broadcast(message) }
+func (o sentMessages) Broadcast(message []byte) { o.to[""] += string(message) }
+func (o sentMessages) Send(name string, _ netip.AddrPort, messages ...[]byte) {
 	o.to[name] += string(bytes.Join(messages, nil))
 }
 
 // receive handles a message, and returns what the core sends.
 func (c *testCore) receive(message string) map[string]string {
-	out := outbox{to: map[string]string{}}
-	c.out = out
+	out := sentMessages{to: map[string]string{}}
+	c.outbox.sender = out
 	c.handle(gossip.Message(message))
 	c.at = c.at.Add(2 * requestEvery)
 	c.settle()
@@ -159,7 +159,7 @@ func TestNewFieldsSurviveRelayBy010(t *testing.T) {
 func TestRecordOf010IsRequestedOnce(t *testing.T) {
 	c, r := newRelay(t)
 	c.receive(through010("node-2", r))
-	if got := c.receive(through010(r.Node, r))[r.Node]; got != "" || !c.records.Complete() {
+	if got := c.receive(through010(r.Node, r))[r.Node]; got != "" || !c.peers.records.Complete() {
 		t.Errorf("sent %q after the node has answered", got)
 	}
 }

@@ -79,7 +79,7 @@ func TestSubnetGoneAtStart(t *testing.T) {
 			c.at = c.at.Add(test.after)
 			c.settle()
 
-			c.storeTombstone(ledger.Tombstone{What: "node-1", Clock: ledger.StampOf(c.at.Add(-time.Hour))})
+			c.claims.storeTombstone(ledger.Tombstone{What: "node-1", Clock: ledger.StampOf(c.at.Add(-time.Hour))})
 			c.meet(c.record("node-3", subnet.String()))
 			c.settle()
 
@@ -97,11 +97,11 @@ func reopenWithClaim(t *testing.T, subnet netip.Prefix) *testCore {
 	t.Helper()
 	s := claiming()
 	c := newTestCore(t, s)
-	c.joining.hadPeers = true
+	c.peers.joining.hadPeers = true
 
-	claimer := c.claims.claimer
+	claimer := c.self.claimer
 	claimer.Claims = []ledger.ClaimStatus{{Prefix: subnet, Epoch: ledger.StampOf(c.at.Add(-100 * time.Hour)), Stage: ledger.Confirmed}}
-	if err := errors.Join(c.saveClaims(claimer), c.saveLedger()); err != nil {
+	if err := errors.Join(c.store.saveClaims(claimer), c.store.saveLedger()); err != nil {
 		t.Fatal(err)
 	}
 
@@ -127,12 +127,12 @@ func TestRestartWithoutPeersRunning(t *testing.T) {
 	}
 
 	// A node that has had peers ignores --bootstrap.
-	c.claims.claimer.Claims = nil
+	c.self.claimer.Claims = nil
 	if p := problemOf(c.snapshot(), "no-peers-known"); !strings.Contains(p.Remedy, "poplin cleanup") {
 		t.Errorf("without a subnet: %v", p)
 	}
 
-	c.records.Put(c.record("node-2", "10.244.2.0/24"))
+	c.peers.records.Put(c.record("node-2", "10.244.2.0/24"))
 	if p := problemOf(c.snapshot(), "no-peers-known"); p.What != "" {
 		t.Errorf("with a known peer: %v", p)
 	}
@@ -151,7 +151,7 @@ func TestRenamedHost(t *testing.T) {
 		}
 
 		c.meet(former)
-		c.handle(gossip.Member{Name: "node-2", Address: c.members.byName["node-2"].address})
+		c.handle(gossip.Member{Name: "node-2", Address: c.peers.members.byName["node-2"].address})
 		c.meet(renamed)
 
 		s := c.snapshot()
@@ -160,7 +160,7 @@ func TestRenamedHost(t *testing.T) {
 			t.Errorf("node-2 is %s, problems %v", s.Peer("node-2").State, s.Problems)
 		}
 
-		if err := c.release("node-2"); err != nil {
+		if err := c.claims.release("node-2"); err != nil {
 			t.Error(err)
 		}
 		if s := c.snapshot(); s.Peer("node-2") != nil || len(s.Problems) > 0 {
@@ -175,14 +175,15 @@ func TestRenamingEndsConflict(t *testing.T) {
 	renamed := c.record("node-2", "10.244.2.0/24")
 	at := netip.MustParseAddrPort("192.0.2.9:7946")
 
-	c.addConflict(conflict{Conflict: gossip.Conflict{Name: "node-1", Address: c.network.Address, Other: at}, certain: true})
+	reported := gossip.Conflict{Name: "node-1", Address: c.self.network.Address, Other: at}
+	c.namesakes.addConflict(conflict{Conflict: reported, certain: true})
 	c.self.stale = slices.Repeat([]time.Time{c.at}, staleLimit)
 	if p := problemOf(c.snapshot(), "node-name-conflict"); !strings.Contains(p.Remedy, durable.WireGuardKey.In(c.store.dir)) {
 		t.Errorf("the remedy leaves a copy its key: %v", p)
 	}
 
 	c.meet(renamed)
-	if got := c.snapshot().Problems; len(got) > 0 || c.mustNotPublish(c.at) {
+	if got := c.snapshot().Problems; len(got) > 0 || c.namesakes.mustNotPublish(c.at) {
 		t.Errorf("problems %v", got)
 	}
 }
@@ -192,12 +193,12 @@ func TestRefusedPeer(t *testing.T) {
 	s := claiming()
 	s.AllowedCIDRs = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
 	c := newTestCore(t, s)
-	c.network.Source = c.network.Address.Addr()
+	c.self.network.Source = c.self.network.Address.Addr()
 	c.meet(c.record("node-2", "10.244.2.0/24"))
 
-	c.out = &relayCounter{}
+	c.outbox.sender = &relayCounter{}
 	c.at = c.at.Add(time.Minute)
-	c.handle(gossip.Refused(c.members.byName["node-2"].address.Addr()))
+	c.handle(gossip.Refused(c.peers.members.byName["node-2"].address.Addr()))
 	c.settle()
 
 	var codes []record.ProblemCode
@@ -218,7 +219,7 @@ func TestOwnFormerName(t *testing.T) {
 	former := c.record("node-2", "10.244.2.0/24")
 	former.Stopping = former.Stamp
 	c.meet(former)
-	c.handle(gossip.Member{Name: "node-2", Address: c.network.Address})
+	c.handle(gossip.Member{Name: "node-2", Address: c.self.network.Address})
 
 	if got := c.snapshot().Peer("node-2").State; got != record.Failed {
 		t.Errorf("the former name is %s", got)

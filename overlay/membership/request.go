@@ -13,38 +13,38 @@ import (
 
 // onSummary requests the records that a peer has and this node lacks. Once they
 // have arrived the two have exchanged all records.
-func (c *core) onSummary(s record.Summary, now time.Time) {
-	c.onTombstones(s.Tombstones, now)
+func (x *exchange) onSummary(s record.Summary, now time.Time) {
+	x.intake.onTombstones(s.Tombstones, now)
 
 	// Most of what it offers is on its way from another peer.
-	if lag.Overloaded() && len(c.joining.requested) > 0 {
-		c.joining.postponed = &s
+	if lag.Overloaded() && len(x.requested) > 0 {
+		x.postponed = &s
 		return
 	}
 
 	var lacking []string
 	for _, state := range s.Have {
 		if state.TooFarAhead(now) {
-			c.drop("clock", errors.New(state.Node))
-		} else if state.Key() == c.self.key() {
-			c.checkGeneration(state, "", now)
-		} else if (c.records.Lacks(state) || c.onlyPeersCanComplete(state)) && !slices.Contains(lacking, state.Node) {
+			x.dropped.drop("clock", errors.New(state.Node))
+		} else if state.Key() == x.self.key() {
+			x.publisher.checkGeneration(state, "", now)
+		} else if (x.peers.records.Lacks(state) || x.onlyPeersCanComplete(state)) && !slices.Contains(lacking, state.Node) {
 			lacking = append(lacking, state.Node)
 		}
 	}
 	if len(lacking) == 0 {
-		c.setExchanged(s.From, now)
+		x.peers.setExchanged(s.From, now)
 		return
 	}
-	c.joining.requested[s.From] = now
-	c.send(s.From, record.Request{From: c.self.Node, Nodes: lacking[:min(len(lacking), record.MaxRequested)]})
+	x.requested[s.From] = now
+	x.outbox.send(s.From, record.Request{From: x.self.Node, Nodes: lacking[:min(len(lacking), record.MaxRequested)]})
 }
 
 // onlyPeersCanComplete reports whether this node has a partial record in this state,
 // and cannot ask its node for the whole one.
-func (c *core) onlyPeersCanComplete(state ledger.State) bool {
-	known, _ := c.records.Get(state.Key())
-	return known.Partial && known.State == state && !c.members.isRunning(state.Key())
+func (x *exchange) onlyPeersCanComplete(state ledger.State) bool {
+	known, _ := x.peers.records.Get(state.Key())
+	return known.Partial && known.State == state && !x.peers.members.isRunning(state.Key())
 }
 
 const (
@@ -57,48 +57,48 @@ const (
 // not joined yet it instead requests all records of a few peers, because a
 // push/pull can fail halfway: then both nodes see each other alive and none
 // dials again.
-func (c *core) requestRecords(now time.Time) {
-	if s := c.joining.postponed; s != nil && len(c.joining.requested) == 0 {
-		c.joining.postponed = nil
-		c.onSummary(*s, now)
+func (x *exchange) requestRecords(now time.Time) {
+	if s := x.postponed; s != nil && len(x.requested) == 0 {
+		x.postponed = nil
+		x.onSummary(*s, now)
 	}
 
 	allowance := lag.Allowance()
-	if now.Sub(c.joining.completed) >= c.routinePause() {
-		c.requestIncomplete(now, allowance)
+	if now.Sub(x.completed) >= x.pace.routinePause() {
+		x.requestIncomplete(now, allowance)
 	}
 
-	requested := c.joining.requested
-	if !c.joining.exchanged() && len(requested) == 0 {
-		alive, _ := c.members.alive(c.roster)
+	requested := x.requested
+	if !x.peers.joining.exchanged() && len(requested) == 0 {
+		alive, _ := x.peers.alive()
 		for _, name := range randomPeers(alive, maxRequests) {
 			requested[name] = time.Time{}
 		}
 	}
 	for name, at := range requested {
-		if !c.members.isAlive(name) {
+		if !x.peers.members.isAlive(name) {
 			delete(requested, name)
 		} else if now.Sub(at) >= requestEvery+allowance {
 			requested[name] = now
-			c.requestAll(name)
+			x.requestAll(name)
 		}
 	}
 }
 
 // requestIncomplete requests the records that are partial or lack deltas.
-func (c *core) requestIncomplete(now time.Time, allowance time.Duration) {
-	due := c.records.DueRequests(now.Add(-allowance), c.members.isRunning)
-	if len(due) == 0 || !c.joining.exchanged() { // before, the answer would be mistaken for all records
+func (x *exchange) requestIncomplete(now time.Time, allowance time.Duration) {
+	due := x.peers.records.DueRequests(now.Add(-allowance), x.peers.members.isRunning)
+	if len(due) == 0 || !x.peers.joining.exchanged() { // before, the answer would be mistaken for all records
 		return
 	}
-	c.joining.completed = now
+	x.completed = now
 
-	if lag.Overloaded() || (c.isLarge() && len(due) > maxRequests) { // one stream instead of many
-		c.send(c.sourceOf(due), record.Request{From: c.self.Node, Nodes: due[:min(len(due), record.MaxRequested)]})
+	if lag.Overloaded() || (x.peers.members.isLarge() && len(due) > maxRequests) { // one stream instead of many
+		x.outbox.send(x.sourceOf(due), record.Request{From: x.self.Node, Nodes: due[:min(len(due), record.MaxRequested)]})
 		return
 	}
 	for _, name := range due {
-		c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}})
+		x.outbox.send(name, record.Request{From: x.self.Node, Nodes: []string{name}})
 	}
 }
 
@@ -107,8 +107,8 @@ const directRequests = 6
 
 // sourceOf returns the one peer to ask for the records of some alive nodes. A few nodes ask
 // one of those, and pass its record on to the others. A node that starts could not answer them all.
-func (c *core) sourceOf(nodes []string) string {
-	alive, _ := c.members.alive(c.roster)
+func (x *exchange) sourceOf(nodes []string) string {
+	alive, _ := x.peers.alive()
 	if len(alive) == 0 || rand.N(len(alive)) < directRequests {
 		return nodes[rand.N(len(nodes))]
 	}

@@ -19,11 +19,11 @@ import (
 const recheckTime = time.Minute
 
 // recheckClaims forgets the restored claims that have ended, or that the cluster has not disputed.
-func (c *core) recheckClaims(now time.Time) {
-	hasLasted := c.joining.exchanged() && now.Sub(c.joining.exchangedAt) >= recheckTime
+func (c *claimant) recheckClaims(now time.Time) {
+	hasLasted := c.peers.joining.exchanged() && now.Sub(c.peers.joining.exchangedAt) >= recheckTime
 
-	maps.DeleteFunc(c.claims.restored, func(p netip.Prefix, _ bool) bool {
-		own := c.claims.claimer.Claims
+	maps.DeleteFunc(c.restored, func(p netip.Prefix, _ bool) bool {
+		own := c.self.claimer.Claims
 		i := slices.IndexFunc(own, func(o ledger.ClaimStatus) bool { return o.Prefix == p })
 		return i < 0 || (hasLasted && own[i].Stage == ledger.Confirmed)
 	})
@@ -31,12 +31,12 @@ func (c *core) recheckClaims(now time.Time) {
 
 // isInUse reports whether pods must keep their addresses of a subnet. Containers always must:
 // only their engine can give them others.
-func (c *core) isInUse(p netip.Prefix) bool {
+func (c *claimant) isInUse(p netip.Prefix) bool {
 	a := c.self.announcement
-	isLost := slices.ContainsFunc(c.claims.claimer.Claims, func(o ledger.ClaimStatus) bool {
+	isLost := slices.ContainsFunc(c.self.claimer.Claims, func(o ledger.ClaimStatus) bool {
 		return o.Prefix == p && o.Stage == ledger.Lost
 	})
-	mayRenumber := isLost && a.FreshPods && c.claims.restored[p] && !c.settings.CanClaim(p, c.claims.ledger)
+	mayRenumber := isLost && a.FreshPods && c.restored[p] && !c.settings.CanClaim(p, c.claims.ledger)
 
 	return slices.ContainsFunc(a.Pods, func(pod record.Pod) bool {
 		return slices.ContainsFunc(pod.Addresses, p.Contains) && (pod.Engine != "" || !mayRenumber)

@@ -54,11 +54,11 @@ func simulate(t *testing.T, nodes int, loss float64, nodeKeys bool) *simulation 
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.core.out = discard{}
+		a.core.outbox.sender = discard{}
 		if nodeKeys {
 			c.settings.PrivateKeys = [][32]byte{privateKey(i)}
 		} else {
-			a.core.claims.claimer.Claims = []ledger.ClaimStatus{
+			a.core.self.claimer.Claims = []ledger.ClaimStatus{
 				{Prefix: podSubnet(i), Epoch: a.core.claims.clock.Next(time.Now()), Stage: ledger.Confirmed},
 			}
 		}
@@ -74,7 +74,7 @@ func simulate(t *testing.T, nodes int, loss float64, nodeKeys bool) *simulation 
 	s.join(t)
 	s.copyRecords()
 	for _, a := range s.agents {
-		a.core.out = a.network
+		a.core.outbox.sender = a.network
 		running.Go(func() {
 			for a.sleep(ctx, a.round()) {
 			}
@@ -110,9 +110,9 @@ func (s *simulation) join(t *testing.T) {
 				a.core.handle(event)
 			}
 		}
-		a.core.joining.setExchanged(time.Now())
+		a.core.peers.joining.setExchanged(time.Now())
 
-		if alive, _ := a.core.members.alive(a.core.roster); len(alive) != len(s.agents)-1 {
+		if alive, _ := a.core.peers.alive(); len(alive) != len(s.agents)-1 {
 			t.Fatalf("%s has %d peers", a.core.self.Node, len(alive))
 		}
 	}
@@ -122,12 +122,12 @@ func (s *simulation) join(t *testing.T) {
 func (s *simulation) copyRecords() {
 	for range 2 { // the second time, the records have the digest of the whole ledger
 		for _, a := range s.agents {
-			a.core.publish(time.Now())
+			a.core.publisher.publish(time.Now())
 		}
 
 		for _, a := range s.agents {
 			for _, other := range s.agents {
-				a.core.claims.ledger.Put(a.core.records.Put(other.core.self.record).Entry)
+				a.core.claims.ledger.Put(a.core.peers.records.Put(other.core.self.record).Entry)
 			}
 			for _, from := range a.core.firstHand.sources {
 				from.verified = true

@@ -59,16 +59,6 @@ type recordVersion struct {
 	isPartial bool
 }
 
-// recordVersions returns the versions of the records of peers.
-func (c *core) recordVersions(peers []peerlist.Peer) []recordVersion {
-	out := make([]recordVersion, len(peers))
-	for i := range peers {
-		r := c.recordOf(peers[i].Name)
-		out[i] = recordVersion{r.State, r.Boot, r.Stamp, r.Partial}
-	}
-	return out
-}
-
 // withoutRemarks clears the fields that SameSnapshot ignores.
 func withoutRemarks(p peerlist.Peer) peerlist.Peer {
 	p.LastSeen = time.Time{}

@@ -17,54 +17,57 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// snapshot returns what this node knows now.
-func (c *core) snapshot() peerlist.Snapshot {
-	c.refreshDigest()
+// reporter describes the state of the other parts as a snapshot with problems. It changes none of them.
+type reporter struct {
+	opts      *Options
+	settings  *Settings
+	self      *self
+	peers     *peerTable
+	store     *store
+	namesakes *namesakes
+	claims    *claims
+	acks      *acks
+	claimant  *claimant
+	firstHand *firstHand
+}
 
-	now := c.now()
+// snapshot returns what this node knows now. The digest of the ledger must be fresh.
+func (r *reporter) snapshot() peerlist.Snapshot {
+	now := r.opts.Now()
 	s := peerlist.Snapshot{
-		Joined: c.joining.done, Waiting: c.waiting(now), NodeID: c.self.ID,
-		Claims: slices.Clone(c.claims.claimer.Claims), LedgerDigest: c.claims.digest,
-		KeyDigests: c.network.Keys, Suspected: c.members.suspected,
-		Owners: c.claims.ledger.Owners(c.settings.Policy),
+		Joined: r.peers.joining.done, Waiting: r.waiting(now), NodeID: r.self.ID,
+		Claims: slices.Clone(r.self.claimer.Claims), LedgerDigest: r.claims.digest,
+		KeyDigests: r.self.network.Keys, Suspected: r.peers.members.suspected,
+		Owners: r.claims.ledger.Owners(r.settings.Policy),
 	}
 
-	names := slices.Sorted(maps.Keys(c.peerNames()))
+	names := slices.Sorted(maps.Keys(r.peers.names()))
 	s.Peers = slices.Grow(s.Peers, len(names))
 	for _, name := range names {
-		s.Peers = append(s.Peers, c.peer(name, now))
+		s.Peers = append(s.Peers, r.peer(name, now))
 	}
 
 	var p problems
-	c.addOwnProblems(&p, now)
-	c.addClaimProblems(&p)
-	c.addKeyProblems(&p, now)
-	c.addPeerProblems(&p, s.Peers)
+	r.addOwnProblems(&p, now)
+	r.addClaimProblems(&p)
+	r.addKeyProblems(&p, now)
+	r.addPeerProblems(&p, s.Peers)
 	s.Problems = p
 	slices.SortFunc(s.Problems, func(a, b record.Problem) int { return strings.Compare(a.What, b.What) })
 	return s
 }
 
-func (c *core) peerState(name string, now time.Time) (state record.Liveness, stopping bool) {
-	if c.roster.nodes[name].External {
-		return record.Alive, false
-	}
-	if m := c.members.byName[name]; m != nil && !m.alive && m.address.IsValid() && m.address == c.network.Address {
-		return record.Failed, false // a former name of this host
-	}
-	return c.members.state(name, c.recordOf(name), !c.joining.done || c.joining.isEarly(now), now)
-}
-
-func (c *core) peer(name string, now time.Time) peerlist.Peer {
-	node, r := c.roster.nodes[name], c.recordOf(name)
+func (r *reporter) peer(name string, now time.Time) peerlist.Peer {
+	node, known := r.peers.roster.nodes[name], r.peers.recordOf(name)
 	if node.External {
-		r = record.Record{} // it runs no daemon, so another node published it
+		known = record.Record{} // it runs no daemon, so another node published it
 	}
 	p := peerlist.Peer{
-		Peer:     record.Peer{Name: name, Info: r.Info, Pods: r.Pods},
-		External: node.External, ID: r.ID, KeyDigests: r.Keys, LedgerDigest: r.Ledger, Unverified: c.isUnverified(name),
+		Peer:     record.Peer{Name: name, Info: known.Info, Pods: known.Pods},
+		External: node.External, ID: known.ID, KeyDigests: known.Keys, LedgerDigest: known.Ledger,
+		Unverified: r.firstHand.isUnverified(name),
 	}
-	p.State, p.Stopping = c.peerState(name, now)
+	p.State, p.Stopping = r.peers.state(name, now)
 
 	// Only a node whose gossip is tunnelled can leave the addresses of its document.
 	if roams := node.Tunnelled && len(p.Underlay) > 0; !roams && len(node.Addresses) > 0 {
@@ -76,8 +79,8 @@ func (c *core) peer(name string, now time.Time) peerlist.Peer {
 		senders = node.gossipAddresses()
 	}
 	p.OtherKey = p.State == record.Failed &&
-		slices.ContainsFunc(senders, func(a netip.Addr) bool { return c.members.undecryptable.has(a, now) })
-	if m := c.members.byName[name]; m != nil {
+		slices.ContainsFunc(senders, func(a netip.Addr) bool { return r.peers.members.undecryptable.has(a, now) })
+	if m := r.peers.members.byName[name]; m != nil {
 		p.LastSeen, p.TCPOnly = m.lastSeen, m.tcpOnly && !m.indirect
 		if m.tcpOnly {
 			p.LastSeen = now // memberlist probes it over TCP and through other nodes, but does not report that
@@ -87,26 +90,26 @@ func (c *core) peer(name string, now time.Time) peerlist.Peer {
 }
 
 // waiting says what this node waits for; "" if for nothing.
-func (c *core) waiting(now time.Time) string {
-	missing := len(c.claims.claimer.MissingFamilies(c.settings.Policy)) > 0
-	if why := c.claimNeeds(now); why != "" && (missing || !c.roster.known || c.network.Waiting != "") {
+func (r *reporter) waiting(now time.Time) string {
+	missing := len(r.self.claimer.MissingFamilies(r.settings.Policy)) > 0
+	if why := r.claimant.claimNeeds(now); why != "" && (missing || !r.peers.roster.known || r.self.network.Waiting != "") {
 		return why
 	}
 	switch {
-	case c.claims.claimer.Has(ledger.Proposed) && !c.settings.NodeKeys:
-		alive, _ := c.members.alive(c.roster)
-		if len(alive) == 0 && !c.mayStartAlone() {
+	case r.self.claimer.Has(ledger.Proposed) && !r.settings.NodeKeys:
+		alive, _ := r.peers.alive()
+		if len(alive) == 0 && !r.peers.mayStartAlone() {
 			return "another node to acknowledge its claim"
 		}
-		if slow := slices.DeleteFunc(alive, c.claims.hasAcked); len(slow) > 0 {
+		if slow := slices.DeleteFunc(alive, r.acks.hasAcked); len(slow) > 0 {
 			return "an acknowledgement of its claim by " + record.JoinNames(slow)
 		}
 		return "its claim to be confirmed"
-	case missing && c.claims.mayPropose:
+	case missing && r.claimant.mayPropose:
 		return "a free subnet"
 	case missing:
 		return "other nodes to finish their claims"
-	case !c.joining.done:
+	case !r.peers.joining.done:
 		return "another node to answer"
 	}
 	return ""
@@ -120,56 +123,57 @@ func (p *problems) add(code record.ProblemCode, subject, what, remedy string) {
 }
 
 // addOwnProblems adds the problems of this node and of its network.
-func (c *core) addOwnProblems(p *problems, now time.Time) {
-	if c.network.Problem != nil {
-		*p = append(*p, *c.network.Problem)
+func (r *reporter) addOwnProblems(p *problems, now time.Time) {
+	if r.self.network.Problem != nil {
+		*p = append(*p, *r.self.network.Problem)
 	}
-	if c.store.err != nil {
+	if r.store.err != nil {
 		p.add("state-unsaved", "host",
-			"the state directory cannot be written: "+c.store.err.Error(), text.Command("df -- %s", c.store.dir))
+			"the state directory cannot be written: "+r.store.err.Error(), text.Command("df -- %s", r.store.dir))
 	}
-	damaged := durable.DamagedLedger.In(c.store.dir)
+	damaged := durable.DamagedLedger.In(r.store.dir)
 	if _, err := os.Stat(damaged); err == nil {
 		p.add("state-damaged", "host",
-			"the state file "+durable.Ledger.In(c.store.dir)+" was damaged; this node asked the others for its content",
+			"the state file "+durable.Ledger.In(r.store.dir)+" was damaged; this node asked the others for its content",
 			text.Command("check the disk, then rm -- %s", damaged))
 	}
-	if where := c.findClone(now); where != "" {
+	if where := r.namesakes.findClone(now); where != "" {
 		p.add("node-cloned", "host",
 			"this node has the same ID as "+where+": one host is a copy of the other",
-			"give the copy its own name (hostname or --node), and restart its daemon; first run there: "+removeIdentity(c.store.dir))
+			"give the copy its own name (hostname or --node), and restart its daemon; first run there: "+removeIdentity(r.store.dir))
 	}
-	if a := c.network.Source; a.IsValid() && !c.roster.accepts(a, c.settings.AllowedCIDRs) && !c.roster.onlyHas(c.self.Node) {
+	roster := r.peers.roster
+	if a := r.self.network.Source; a.IsValid() && !roster.accepts(a, r.settings.AllowedCIDRs) && !roster.onlyHas(r.self.Node) {
 		remedy := allowAddress
-		if _, isListed := c.roster.nodes[c.self.Node]; isListed {
-			remedy = fmt.Sprintf("correct spec.addresses of Node %s, or %s", c.self.Node, allowAddress)
+		if _, isListed := roster.nodes[r.self.Node]; isListed {
+			remedy = fmt.Sprintf("correct spec.addresses of Node %s, or %s", r.self.Node, allowAddress)
 		}
 
 		p.add("gossip-source", "host",
 			fmt.Sprintf("other nodes refuse gossip from this node: neither a Node document nor spec.gossip.allowedCIDRs has its address %s", a),
 			remedy)
 	}
-	for name, e := range c.conflicts {
-		if c.conflicts.has(name, now) {
+	for name, e := range r.namesakes.conflicts {
+		if r.namesakes.conflicts.has(name, now) {
 			where := fmt.Sprintf("%s and %s", e.Address.Addr(), e.Other.Addr())
 			if e.Address == e.Other {
 				where = "both have the address " + e.Address.Addr().String()
 			}
 			p.add("node-name-conflict", "peer "+name, fmt.Sprintf("two nodes have the name %s: %s", name, where),
 				"give the newer host its own name (hostname or --node), and restart its daemon; if it is a copy of the other, "+
-					"first run there: "+removeIdentity(c.store.dir))
+					"first run there: "+removeIdentity(r.store.dir))
 		}
 	}
-	c.addNoPeersProblem(p)
+	r.addNoPeersProblem(p)
 }
 
 // allowAddress is the remedy for a refused address that needs no Node document.
 const allowAddress = "add the address to spec.gossip.allowedCIDRs of the Cluster"
 
 // addNoPeersProblem adds that this node has nobody to dial. The last node of a cluster needs nobody while it has a subnet.
-func (c *core) addNoPeersProblem(p *problems) {
-	if !c.roster.known || c.joining.exchanged() || len(c.opts.Join) > 0 || c.mayStartAlone() ||
-		len(c.settings.Roster) > 0 || len(c.peerNames()) > 0 {
+func (r *reporter) addNoPeersProblem(p *problems) {
+	if !r.peers.roster.known || r.peers.joining.exchanged() || len(r.opts.Join) > 0 || r.peers.mayStartAlone() ||
+		len(r.settings.Roster) > 0 || len(r.peers.names()) > 0 {
 		return
 	}
 
@@ -177,12 +181,12 @@ func (c *core) addNoPeersProblem(p *problems) {
 	const bootstrap = "start the first node of a cluster with --bootstrap (POPLIN_BOOTSTRAP=true)"
 	const noClaim = "this node cannot claim a subnet, because it knows no other node"
 
-	switch needsClaim := len(c.claims.claimer.MissingFamilies(c.settings.Policy)) > 0; {
-	case needsClaim && c.joining.hadPeers: // it ignores --bootstrap
+	switch needsClaim := len(r.self.claimer.MissingFamilies(r.settings.Policy)) > 0; {
+	case needsClaim && r.peers.joining.hadPeers: // it ignores --bootstrap
 		p.add("no-peers-known", "peers", noClaim, join+"or stop it, run `poplin cleanup`, and "+bootstrap)
 	case needsClaim:
 		p.add("no-peers-known", "peers", noClaim, join+bootstrap)
-	case !c.joining.hadPeers:
+	case !r.peers.joining.hadPeers:
 		p.add("no-peers-known", "peers", "this node knows no other node", join+bootstrap)
 	}
 }
@@ -206,20 +210,20 @@ func listPods(pods []string) string {
 }
 
 // addClaimProblems adds the problems of this node's claims.
-func (c *core) addClaimProblems(p *problems) {
-	for _, own := range c.claims.claimer.Claims {
-		documented, containers := c.self.announcement.podsIn(own.Prefix)
+func (r *reporter) addClaimProblems(p *problems) {
+	for _, own := range r.self.claimer.Claims {
+		documented, containers := r.self.announcement.podsIn(own.Prefix)
 		pods := slices.Concat(documented, containers)
 
 		if own.Stage == ledger.Lost {
 			remedy := removePods(documented, containers) + ", wait until this problem is gone, and add them again"
-			if c.settings.CanClaim(own.Prefix, c.claims.ledger) {
+			if r.settings.CanClaim(own.Prefix, r.claims.ledger) {
 				remedy = "systemctl restart poplin, which claims the subnet again"
 			}
 			p.add("subnet-lost", "subnet "+own.Prefix.String(),
 				fmt.Sprintf("this node has lost subnet %s, so pods with its addresses are not endpoints", own.Prefix),
 				remedy)
-		} else if c.roster.known && len(pods) > 0 && !c.settings.InPodRanges(own.Prefix) {
+		} else if r.peers.roster.known && len(pods) > 0 && !r.settings.InPodRanges(own.Prefix) {
 			p.add("subnet-former", "subnet "+own.Prefix.String(),
 				fmt.Sprintf("subnet %s is outside the pod ranges, but pods still use it: %s", own.Prefix, listPods(pods)),
 				removePods(documented, containers)+", and add them again, to give the pods new addresses; until then both ranges work")

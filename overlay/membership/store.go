@@ -125,8 +125,14 @@ const (
 	savePause = 100 * time.Millisecond
 )
 
-// store tracks what has to be written to the state directory.
+// store writes the state directory. The other parts tell it what has changed.
 type store struct {
+	opts     *Options
+	settings *Settings
+	self     *self
+	peers    *peerTable
+	ledger   *ledger.Ledger // only read
+
 	dir             string
 	identityChanged bool
 	ledgerChanged   bool
@@ -136,60 +142,60 @@ type store struct {
 }
 
 // saveIfDue writes the ledger file if it is due. If that fails it tries again.
-func (c *core) saveIfDue(now time.Time) {
-	s := &c.store
+func (s *store) saveIfDue(now time.Time) {
 	since := now.Sub(s.saved)
-	if !(s.ledgerChanged && since >= max(saveLedgerEvery, c.forEachPeer(savePause))) && !(s.recordsChanged && since >= saveRecordsEvery) {
+	ledgerPause := max(saveLedgerEvery, s.peers.members.forEachPeer(savePause))
+	if !(s.ledgerChanged && since >= ledgerPause) && !(s.recordsChanged && since >= saveRecordsEvery) {
 		return
 	}
-	s.saved, s.err = now, c.saveLedger()
+	s.saved, s.err = now, s.saveLedger()
 	s.ledgerChanged, s.recordsChanged = s.err != nil, false
 }
 
-func (c *core) saveLedger() error {
-	if c.store.identityChanged {
-		if err := c.saveIdentity(c.self.Birth); err != nil {
+func (s *store) saveLedger() error {
+	if s.identityChanged {
+		if err := s.saveIdentity(s.self.Birth); err != nil {
 			return err
 		}
 	}
 
 	f := ledgerFile{
-		Entries: c.claims.ledger.Entries(), Tombstones: c.claims.ledger.Tombstones(), Records: c.records.Sorted(),
-		PodRanges: slices.Concat(c.settings.PodCIDRs, c.settings.FormerCIDRs),
-		Roster:    c.roster.names, Removed: slices.Sorted(maps.Keys(c.roster.removed)), Peers: c.joining.hadPeers,
+		Entries: s.ledger.Entries(), Tombstones: s.ledger.Tombstones(), Records: s.peers.records.Sorted(),
+		PodRanges: slices.Concat(s.settings.PodCIDRs, s.settings.FormerCIDRs),
+		Roster:    s.peers.roster.names, Removed: slices.Sorted(maps.Keys(s.peers.roster.removed)), Peers: s.peers.joining.hadPeers,
 	}
-	for name := range c.peerNames() {
-		if state, _ := c.peerState(name, c.now()); state == record.Failed {
+	for name := range s.peers.names() {
+		if state, _ := s.peers.state(name, s.opts.Now()); state == record.Failed {
 			f.Failed = append(f.Failed, name)
 		}
 	}
 	slices.Sort(f.Failed)
-	return durable.Save(c.store.dir, durable.Ledger, f)
+	return durable.Save(s.dir, durable.Ledger, f)
 }
 
-func (c *core) saveIdentity(birth ledger.Stamp) error {
-	next := c.self.identity
+func (s *store) saveIdentity(birth ledger.Stamp) error {
+	next := s.self.identity
 	next.Birth = birth
-	err := durable.Save(c.store.dir, durable.Identity, next)
+	err := durable.Save(s.dir, durable.Identity, next)
 	if err == nil {
-		c.self.identity, c.store.identityChanged = next, false
+		s.self.identity, s.identityChanged = next, false
 	}
 	return err
 }
 
 // saveClaims writes the claims of this node. They must not be published before.
-func (c *core) saveClaims(next ledger.Claimer) error {
-	if next.Birth != c.self.Birth || c.store.identityChanged {
-		if err := c.saveIdentity(next.Birth); err != nil {
+func (s *store) saveClaims(next ledger.Claimer) error {
+	if next.Birth != s.self.Birth || s.identityChanged {
+		if err := s.saveIdentity(next.Birth); err != nil {
 			return err
 		}
 	}
-	if !slices.Equal(next.Dropped, c.claims.claimer.Dropped) {
-		if err := durable.Save(c.store.dir, durable.DroppedClaims, next.Dropped); err != nil {
+	if !slices.Equal(next.Dropped, s.self.claimer.Dropped) {
+		if err := durable.Save(s.dir, durable.DroppedClaims, next.Dropped); err != nil {
 			return err
 		}
 	}
-	return durable.Save(c.store.dir, durable.Claims, claimsFile{c.self.ID, next.Claims, next.Replaces})
+	return durable.Save(s.dir, durable.Claims, claimsFile{s.self.ID, next.Claims, next.Replaces})
 }
 
 // randomHex returns n random bytes as hexadecimal digits.

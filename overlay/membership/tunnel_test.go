@@ -44,7 +44,7 @@ func TestRecordsCrossTunnelsInPackets(t *testing.T) {
 		}
 
 		requests := &sendLog{}
-		c.out = requests
+		c.outbox.sender = requests
 		c.meet(c.record("node-2", "10.244.2.0/24"))
 		for i := 0; i < 60 && len(requests.sent) < 5; i++ {
 			c.at = c.at.Add(time.Second)
@@ -52,7 +52,7 @@ func TestRecordsCrossTunnelsInPackets(t *testing.T) {
 		}
 
 		answers := &sendLog{}
-		c.out = answers
+		c.outbox.sender = answers
 		for _, kind := range requests.sent {
 			c.handle(gossip.Message(sealedAs("node-2", 2, record.Encode(record.Request{From: "node-2", Nonce: "ab", Packet: kind == 'p'}))))
 		}
@@ -70,11 +70,11 @@ func TestOneLostProbeOfLargeMeshIsNoBlockedPort(t *testing.T) {
 		r := c.record(nodeName(i), "10.244.2.0/24")
 		c.handle(gossip.Member{Name: r.Node, Address: nodePort(i), Meta: record.Metadata{ID: r.ID, Boot: r.Boot}.Encode(), Alive: true})
 	}
-	c.out = &relayCounter{}
+	c.outbox.sender = &relayCounter{}
 
 	for _, want := range []bool{false, true} {
 		c.at = c.at.Add(105 * time.Second)
-		if c.settle(); c.members.byName["node-2"].tcpOnly != want {
+		if c.settle(); c.peers.members.byName["node-2"].tcpOnly != want {
 			t.Errorf("node-2 answers over TCP only: %t, want %t", !want, want)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 func (c *testCore) pass() {
 	for range 10 {
 		c.at = c.at.Add(time.Second)
-		c.claims.ack("node-2", c.self.record.Version)
+		c.acks.ack("node-2", c.self.record.Version)
 		c.settle()
 	}
 }

@@ -1,7 +1,7 @@
 // Package catalog declares each problem that Poplin reports. Package record takes the severities from here, and
 // docs/reference/problems.md and `poplin explain problem` take the texts.
 //
-// After a change, run `go test ./cmd/poplin/internal/problems/manual -update` to write the page.
+// After a change, run `go test ./cmd/poplin/internal/health/problems/manual -update` to write the page.
 package catalog
 
 import (
