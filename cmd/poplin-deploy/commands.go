@@ -15,7 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
-	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 const pollInterval = 100 * time.Millisecond
@@ -34,7 +34,7 @@ type applyOutput struct {
 }
 
 // apply has the service deploy a project, and follows it to the end.
-func (o *options) apply(ctx context.Context, name string, r project.Request, to applyOutput) error {
+func (o *options) apply(ctx context.Context, name string, r state.Request, to applyOutput) error {
 	// The service may just have started, or the commit may just have arrived.
 	status, err := o.findProject(ctx, name)
 	for deadline := time.Now().Add(3 * deploy.Interval); err != nil && ctx.Err() == nil && time.Now().Before(deadline); {

@@ -24,6 +24,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/secrets"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 // release is set by the build of a package: -ldflags "-X main.release=1.2.3".
@@ -141,7 +142,7 @@ func newRootCommand() *cobra.Command {
 	root.PersistentFlags().StringVar(&o.keyFile, "key-file", secrets.DefaultKeyFile, "`FILE` with the key for encrypted files")
 	_ = root.PersistentFlags().MarkHidden("key-file") // for tests: `poplin secrets` asks only for the default
 
-	var request project.Request
+	var request state.Request
 	apply := &cobra.Command{
 		Use: "apply [NAMESPACE/]NAME", Short: "Deploy a project again, as after a change of its .env", Long: applyHelp,
 		Args: cobra.ExactArgs(1),
@@ -155,7 +156,7 @@ func newRootCommand() *cobra.Command {
 	root.AddCommand(newRunCommand(&o), newOrderCommand(&o), newRecipientCommand(&o), apply, &cobra.Command{
 		Use: "adopt [NAMESPACE/]NAME", Short: "Take over a running compose project with its data", Long: adoptHelp, Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			err := o.apply(c.Context(), args[0], project.Request{Adopt: true}, applyOutput{out: c.OutOrStdout()})
+			err := o.apply(c.Context(), args[0], state.Request{Adopt: true}, applyOutput{out: c.OutOrStdout()})
 			return onLaptop(err, deploy.Adopt, args[0])
 		},
 	}, &cobra.Command{

@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/transfer"
 )
 
@@ -67,7 +68,7 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 
 	engine := docker.NewClient()
 	host := &project.Host{Log: slog.New(slog.DiscardHandler), StateDir: o.stateDir, ProjectsDir: deploy.ProjectsDir}
-	apply := func(r project.Request) error {
+	apply := func(r state.Request) error {
 		return o.apply(ctx, order.Project.String(), r, applyOutput{out: s.Out, label: order.Node})
 	}
 
@@ -82,7 +83,7 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 		return err
 
 	case deploy.Apply, deploy.Adopt, deploy.Restart:
-		r := project.Request{Pull: order.Pull, Keep: order.Keep, Adopt: order.Verb == deploy.Adopt, Service: order.Service}
+		r := state.Request{Pull: order.Pull, Keep: order.Keep, Adopt: order.Verb == deploy.Adopt, Service: order.Service}
 		r.Restart = order.Verb == deploy.Restart || order.Service != ""
 		if err := host.CheckRestart(order.ComposeName, order.Service); r.Restart && err != nil {
 			return err
@@ -104,7 +105,7 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 		s.Note("the project starts here when its Project selects this host")
 		return nil
 	}
-	return apply(project.Request{Resume: hasLeft, Empty: order.Force && !hasLeft})
+	return apply(state.Request{Resume: hasLeft, Empty: order.Force && !hasLeft})
 }
 
 func (o *options) transfers(host *project.Host) *transfer.Host {

@@ -21,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -30,7 +31,7 @@ const applyPath = "/v1/apply"
 // application is the body of applyPath.
 type application struct {
 	Name schema.Name `json:"name"`
-	project.Request
+	state.Request
 }
 
 // run is the service.

@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/wake"
@@ -29,16 +30,16 @@ const busyInterval = 200 * time.Millisecond
 
 // Project is a project.Project.
 type Project interface {
-	Outcome() project.Outcome
-	Prepare(ctx context.Context, t *project.Target, r project.Request, copyTo func(dir string) error) (*project.Plan, error)
-	Begin(context.Context, *project.Plan) error
+	Outcome() state.Outcome
+	Prepare(ctx context.Context, t *state.Target, r state.Request, copyTo func(dir string) error) (*state.Plan, error)
+	Begin(context.Context, *state.Plan) error
 	Deploy(context.Context)
 	Watch(context.Context) project.Condition
 	Remove(context.Context) error
 	Stop(context.Context) error
 	Yield(context.Context) error
 
-	CheckRename(ctx context.Context, t *project.Target, formers []project.Former, copyTo func(dir string) error) error
+	CheckRename(ctx context.Context, t *state.Target, formers []project.Former, copyTo func(dir string) error) error
 	Measure(context.Context)
 	Copy() deploy.Copy
 }
@@ -190,7 +191,7 @@ func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {
 
 	goals := map[string]goal{}
 	for _, spec := range feed.Projects {
-		target := &project.Target{Project: spec, Secrets: feed.Secrets[spec.ComposeName], Network: feed.Network}
+		target := &state.Target{Project: spec, Secrets: feed.Secrets[spec.ComposeName], Network: feed.Network}
 		if len(spec.Pods) > 0 {
 			target.DNS = feed.DNS
 		}
@@ -309,7 +310,7 @@ func compareShown(a, b *worker) int {
 }
 
 // Apply has a project deployed again. Report shows it as unfinished from then on.
-func (a *Agent) Apply(name schema.Name, r project.Request) error {
+func (a *Agent) Apply(name schema.Name, r state.Request) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 

@@ -20,6 +20,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
@@ -36,12 +37,12 @@ type host struct {
 	mu      sync.Mutex
 	feed    deploy.Feed
 	blocked bool // by another host
-	outcome project.Outcome
+	outcome state.Outcome
 	steps   []string
 	first   *deploy.Report
 	openErr error
-	request project.Request // of the last preparation
-	found   deploy.Search   // the daemon's answer to each search
+	request state.Request // of the last preparation
+	found   deploy.Search // the daemon's answer to each search
 }
 
 var shop = schema.Name{Namespace: "default", Name: "shop"}
@@ -137,29 +138,29 @@ func (h *host) want(after time.Duration, phase deploy.Phase, steps ...string) (s
 	return status
 }
 
-func (h *host) step(ctx context.Context, name string, t *project.Target) (version string) {
+func (h *host) step(ctx context.Context, name string, t *state.Target) (version string) {
 	version = slices.Sorted(maps.Keys(t.Files))[0]
 	h.locked(func() { h.steps = append(h.steps, name+" "+version) })
 	wake.Wait(ctx, time.After(10*time.Second))
 	return version
 }
 
-func (h *host) Outcome() project.Outcome { return h.outcome }
+func (h *host) Outcome() state.Outcome { return h.outcome }
 
 func (h *host) Watch(context.Context) project.Condition {
 	h.looks.Add(1)
 	return project.Condition{}
 }
 
-func (h *host) Prepare(ctx context.Context, t *project.Target, r project.Request, _ func(string) error) (*project.Plan, error) {
+func (h *host) Prepare(ctx context.Context, t *state.Target, r state.Request, _ func(string) error) (*state.Plan, error) {
 	h.locked(func() { h.request = r })
 	if h.step(ctx, "prepare", t) == "typo" || len(t.Secrets.HostFiles) > 0 {
 		return nil, errors.New("no image")
 	}
-	return &project.Plan{Target: t, HasEmptyMount: t.Files["full"].ID == ""}, ctx.Err()
+	return &state.Plan{Target: t, HasEmptyMount: t.Files["full"].ID == ""}, ctx.Err()
 }
 
-func (h *host) Begin(_ context.Context, plan *project.Plan) error {
+func (h *host) Begin(_ context.Context, plan *state.Plan) error {
 	h.outcome.Plan = plan
 	h.outcome.Unfinished = true
 	h.outcome.Stopped = false
@@ -171,12 +172,12 @@ func (h *host) Deploy(ctx context.Context) {
 	switch version := h.step(ctx, "deploy", plan.Target); {
 	case ctx.Err() != nil:
 	case version == "crash" || version == "full":
-		h.outcome = project.Outcome{Plan: plan, Broken: plan.Target.Digest(), Error: deploy.Error{What: version}}
+		h.outcome = state.Outcome{Plan: plan, Broken: plan.Target.Digest(), Error: deploy.Error{What: version}}
 		if version == "crash" {
 			h.outcome.Culprit = "web"
 		}
 	default:
-		h.outcome = project.Outcome{Plan: plan}
+		h.outcome = state.Outcome{Plan: plan}
 	}
 }
 
@@ -184,14 +185,14 @@ func (h *host) Remove(ctx context.Context) error {
 	if h.outcome.Plan != nil {
 		h.step(ctx, "remove", h.outcome.Plan.Target)
 	}
-	h.outcome = project.Outcome{}
+	h.outcome = state.Outcome{}
 	return nil
 }
 
 func (h *host) Stop(ctx context.Context) error {
 	if h.outcome.Plan != nil && !h.outcome.Stopped {
 		h.step(ctx, "stop", h.outcome.Plan.Target)
-		h.outcome = project.Outcome{Plan: h.outcome.Plan, Stopped: true}
+		h.outcome = state.Outcome{Plan: h.outcome.Plan, Stopped: true}
 	}
 	return nil
 }
@@ -200,7 +201,7 @@ func (h *host) Measure(context.Context) {}
 
 func (h *host) Copy() deploy.Copy { return deploy.Copy{} }
 
-func (h *host) CheckRename(context.Context, *project.Target, []project.Former, func(string) error) error {
+func (h *host) CheckRename(context.Context, *state.Target, []project.Former, func(string) error) error {
 	return nil
 }
 
@@ -305,7 +306,7 @@ func TestFailureStaysUntilItIsRepaired(t *testing.T) {
 			t.Errorf("the first report after the restart has %+v", got)
 		}
 
-		if err := h.Apply(shop, project.Request{}); err != nil {
+		if err := h.Apply(shop, state.Request{}); err != nil {
 			t.Fatal(err)
 		}
 		h.want(time.Minute, deploy.Failed, "prepare crash", "deploy crash")
@@ -340,11 +341,11 @@ func TestRestoredStateIsNotRemovedWithoutACommit(t *testing.T) {
 func TestRequestOutlivesACommitUnlessItWasRefused(t *testing.T) {
 	simulate(t, func(t *testing.T, h *host) {
 		apply := func() {
-			if err := h.Apply(shop, project.Request{Pull: true, Adopt: true, Keep: true}); err != nil {
+			if err := h.Apply(shop, state.Request{Pull: true, Adopt: true, Keep: true}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		wantRequest := func(want project.Request) {
+		wantRequest := func(want state.Request) {
 			h.locked(func() {
 				if h.request != want {
 					t.Errorf("got %+v, want %+v", h.request, want)
@@ -362,7 +363,7 @@ func TestRequestOutlivesACommitUnlessItWasRefused(t *testing.T) {
 
 		h.locked(func() { h.blocked = false })
 		h.want(time.Minute, deploy.OK, "deploy v1")
-		wantRequest(project.Request{Pull: true})
+		wantRequest(state.Request{Pull: true})
 
 		h.commit("typo")
 		h.want(15*time.Second, deploy.Refused, "prepare typo")
@@ -370,6 +371,6 @@ func TestRequestOutlivesACommitUnlessItWasRefused(t *testing.T) {
 		h.want(15*time.Second, deploy.Refused, "prepare typo")
 		h.commit("v3")
 		h.want(time.Minute, deploy.OK, "prepare v3", "deploy v3")
-		wantRequest(project.Request{})
+		wantRequest(state.Request{})
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/wake"
 )
@@ -170,7 +171,7 @@ func (p *pursuit) succeeds(w *worker) bool {
 // awaitPredecessors keeps two servers from using the same data. So only a project that is new, or whose plan adds a service, waits.
 // It does not wait for a project that moves to another host, or that waits for another heir, because that may take forever.
 // plan is nil before the preparation.
-func (p *pursuit) awaitPredecessors(ctx context.Context, plan *project.Plan) error {
+func (p *pursuit) awaitPredecessors(ctx context.Context, plan *state.Plan) error {
 	if last := p.project.Outcome().Plan; last != nil && (plan == nil || !addsService(last, plan)) {
 		return nil
 	}
@@ -201,8 +202,8 @@ func (a *Agent) hasHeir(former *worker) bool {
 	return false
 }
 
-func addsService(last, next *project.Plan) bool {
-	return slices.ContainsFunc(next.Services, func(s project.Service) bool {
-		return !slices.ContainsFunc(last.Services, func(old project.Service) bool { return old.Name == s.Name })
+func addsService(last, next *state.Plan) bool {
+	return slices.ContainsFunc(next.Services, func(s state.Service) bool {
+		return !slices.ContainsFunc(last.Services, func(old state.Service) bool { return old.Name == s.Name })
 	})
 }

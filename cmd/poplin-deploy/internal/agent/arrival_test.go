@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 var elsewhere = deploy.Error{What: "the data is on alpha"}
@@ -25,7 +25,7 @@ func (h *host) leave(found deploy.Search) {
 func TestArrivalWithoutDataIsRefused(t *testing.T) {
 	for name, remedy := range map[string]func(*host){
 		"an import":      func(h *host) { h.command(deploy.Imported, false).Close() },
-		"an empty start": func(h *host) { _ = h.Apply(shop, project.Request{Empty: true}) },
+		"an empty start": func(h *host) { _ = h.Apply(shop, state.Request{Empty: true}) },
 	} {
 		simulate(t, func(t *testing.T, h *host) {
 			h.leave(deploy.Search{Refusal: elsewhere})

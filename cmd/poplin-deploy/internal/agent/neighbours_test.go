@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/checks"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -28,31 +30,31 @@ type sharedHost struct {
 type neighbour struct {
 	host     *sharedHost
 	balancer project.Balancer
-	outcome  project.Outcome
+	outcome  state.Outcome
 }
 
-func (n *neighbour) Outcome() project.Outcome                { return n.outcome }
+func (n *neighbour) Outcome() state.Outcome                  { return n.outcome }
 func (n *neighbour) Watch(context.Context) project.Condition { return project.Condition{} }
 
-func (n *neighbour) Prepare(ctx context.Context, t *project.Target, _ project.Request, _ func(string) error) (*project.Plan, error) {
-	plan := &project.Plan{Target: t, Services: []project.Service{{Name: "web"}}}
+func (n *neighbour) Prepare(ctx context.Context, t *state.Target, _ state.Request, _ func(string) error) (*state.Plan, error) {
+	plan := &state.Plan{Target: t, Services: []state.Service{{Name: "web"}}}
 
 	switch t.Project.Profiles[0] {
 	case "endless-build":
 		n.balancer.WaitFor("its build")
 		<-ctx.Done()
 	case "database":
-		plan.Services = append(plan.Services, project.Service{Name: "db"})
+		plan.Services = append(plan.Services, state.Service{Name: "db"})
 	case "port":
 		if n.host.port.Load() != nil {
-			return nil, project.ErrConflict
+			return nil, checks.ErrConflict
 		}
 	}
 	return plan, ctx.Err()
 }
 
-func (n *neighbour) Begin(_ context.Context, plan *project.Plan) error {
-	n.outcome = project.Outcome{Plan: plan}
+func (n *neighbour) Begin(_ context.Context, plan *state.Plan) error {
+	n.outcome = state.Outcome{Plan: plan}
 	return nil
 }
 
@@ -77,7 +79,7 @@ func (n *neighbour) Copy() deploy.Copy {
 	return deploy.Copy{Name: spec.Name, Path: spec.Path, ComposeName: spec.ComposeName, Use: deploy.InUse, HasData: spec.Profiles[0] == "data"}
 }
 
-func (n *neighbour) CheckRename(_ context.Context, t *project.Target, _ []project.Former, _ func(string) error) error {
+func (n *neighbour) CheckRename(_ context.Context, t *state.Target, _ []project.Former, _ func(string) error) error {
 	if t.Project.Profiles[0] == "empty" {
 		return deploy.Error{What: "it would start without its data"}
 	}
@@ -90,7 +92,7 @@ func (n *neighbour) Remove(ctx context.Context) error {
 	}
 
 	n.host.port.CompareAndSwap(n, nil)
-	n.outcome = project.Outcome{}
+	n.outcome = state.Outcome{}
 	return nil
 }
 

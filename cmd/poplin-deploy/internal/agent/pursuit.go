@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/checks"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -28,7 +30,7 @@ const conflictGrace = 10 * time.Second
 type pursuit struct {
 	*worker
 	goal    goal
-	request *project.Request
+	request *state.Request
 	process context.Context // ends with the program
 
 	refusal  deploy.Error // of the last attempt
@@ -75,7 +77,7 @@ func (p *pursuit) mayBeUnblocked() bool {
 	// No preparation knows the ports of a server in the host's network, so that fails only in its turn.
 	if p.overlaps && len(p.agent.find(p.succeeds)) == 0 {
 		o := p.project.Outcome()
-		return slices.ContainsFunc(o.Plan.Services, func(s project.Service) bool { return s.Name == o.Culprit && s.Kind != project.Job })
+		return slices.ContainsFunc(o.Plan.Services, func(s state.Service) bool { return s.Name == o.Culprit && s.Kind != state.Job })
 	}
 
 	p.agent.mu.Lock()
@@ -164,13 +166,13 @@ func (p *pursuit) attempt(ctx context.Context) error {
 }
 
 // prepare does not give up while the obstacle may be only the order of events.
-func (p *pursuit) prepare(ctx context.Context) (*project.Plan, error) {
+func (p *pursuit) prepare(ctx context.Context) (*state.Plan, error) {
 	defer p.WaitFor("")
 
 	for began := time.Now(); ; {
 		p.WaitFor("")
 		p.prepared = time.Now()
-		plan, err := p.project.Prepare(ctx, p.goal.target, *cmp.Or(p.request, new(project.Request)), p.copyFiles)
+		plan, err := p.project.Prepare(ctx, p.goal.target, *cmp.Or(p.request, new(state.Request)), p.copyFiles)
 
 		awaited := p.noteConflict(ctx, err, p.prepared.Sub(began))
 		if errors.Is(err, files.ErrSuperseded) {
@@ -193,7 +195,7 @@ func (p *pursuit) noteConflict(ctx context.Context, err error, waited time.Durat
 	p.agent.mu.Lock()
 	defer p.agent.mu.Unlock()
 
-	p.inConflict = errors.Is(err, project.ErrConflict) && ctx.Err() == nil
+	p.inConflict = errors.Is(err, checks.ErrConflict) && ctx.Err() == nil
 	switch {
 	case !p.inConflict, waited >= maxPause:
 	case len(others) > 0:

@@ -10,11 +10,12 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 // goal is what the last commit wants of a project.
 type goal struct {
-	target  *project.Target // nil if the project should not run here
+	target  *state.Target // nil if the project should not run here
 	digest  string
 	invalid error // why the commit has no files for it
 }
@@ -34,9 +35,9 @@ type worker struct {
 
 	// These are shared, under the agent's lock.
 	goal       goal
-	request    *project.Request // that has not had its turn yet
-	abandon    func()           // ends the pursuit of the former goal
-	status     deploy.Status    // without a phase if there is nothing to report
+	request    *state.Request // that has not had its turn yet
+	abandon    func()         // ends the pursuit of the former goal
+	status     deploy.Status  // without a phase if there is nothing to report
 	inConflict bool
 	// isStopped and isPaused follow the project's hold.
 	isStopped, isPaused bool
@@ -76,7 +77,7 @@ func newWorker(a *Agent, name string) *worker {
 	return w
 }
 
-func goalOf(plan *project.Plan) goal { return goal{target: plan.Target, digest: plan.Target.Digest()} }
+func goalOf(plan *state.Plan) goal { return goal{target: plan.Target, digest: plan.Target.Digest()} }
 
 func (w *worker) open() error {
 	if w.project != nil {
@@ -127,11 +128,11 @@ func (w *worker) IsObstructed() bool { return w.agent.obstructed.Load() }
 // requestFor returns what remains of a request when a commit brings another goal. Its command still waits, and would take the
 // success of that goal for its own. The consent to adopt or to keep files was for the former commit.
 // A refused request ends, so that it cannot hold up a repair. The caller holds the lock.
-func (w *worker) requestFor(g goal) *project.Request {
+func (w *worker) requestFor(g goal) *state.Request {
 	if w.request == nil || g.target == nil || w.status.Phase == deploy.Refused || w.status.Phase == deploy.Failed {
 		return nil
 	}
-	return &project.Request{Pull: w.request.Pull, Restart: w.request.Restart, Service: w.request.Service}
+	return &state.Request{Pull: w.request.Pull, Restart: w.request.Restart, Service: w.request.Service}
 }
 
 // setGoal ends a preparation, but no turn. The caller holds the lock.

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -37,6 +36,9 @@ const (
 	HookLabel    = "com.docker.compose.hook"
 	oneOffLabel  = "com.docker.compose.oneoff"
 )
+
+// ImageLabel is on the containers that the deployer has made. It has the image as the compose file names it.
+const ImageLabel = "net.poplin.deploy.image"
 
 // Container has the fields of `docker inspect` that the deployer needs.
 type Container struct {
@@ -132,48 +134,6 @@ type Endpoint struct {
 
 // Binding is a published port.
 type Binding struct{ HostIP, HostPort string }
-
-// Project returns the name of the container's compose project, or "".
-func (c Container) Project() string { return c.Config.Labels[ProjectLabel] }
-
-// Service returns the name of the container's compose service, or "".
-func (c Container) Service() string { return c.Config.Labels[ServiceLabel] }
-
-// Runs reports whether the container's process runs.
-func (c Container) Runs() bool { return c.State.Status == Running }
-
-// HasEnded reports whether the container has no process, and Docker is not about to restart it.
-func (c Container) HasEnded() bool { return c.State.Status == Exited || c.State.Status == Created }
-
-// Restarts reports whether Docker may start the container by itself.
-func (c Container) Restarts() bool { return c.HostConfig.RestartPolicy.String() != "no" }
-
-// HasWritableMount reports whether the container can change files that outlast it.
-func (c Container) HasWritableMount() bool {
-	return slices.ContainsFunc(c.Mounts, func(m Mount) bool { return m.RW && m.Type != "tmpfs" })
-}
-
-// PublishedPorts returns the ports of a running container as compose writes them, such as 8080:80/tcp. There may be duplicates.
-func (c Container) PublishedPorts() (ports []string) {
-	for target, bindings := range c.NetworkSettings.Ports {
-		for _, b := range bindings {
-			published := b.HostPort
-			if ip := net.ParseIP(b.HostIP); ip != nil && !ip.IsUnspecified() {
-				published = net.JoinHostPort(b.HostIP, b.HostPort)
-			}
-			ports = append(ports, published+":"+target)
-		}
-	}
-	return ports
-}
-
-// IsOneOff reports whether the container is that of a hook, or of `docker compose run`.
-func (c Container) IsOneOff() bool {
-	return c.Config.Labels[oneOffLabel] == "True" || c.Config.Labels[HookLabel] != ""
-}
-
-// Succeeded reports whether the container has ended with exit code 0.
-func (c Container) Succeeded() bool { return c.State.Status == Exited && c.State.ExitCode == 0 }
 
 // Resource is a network or a volume.
 type Resource struct {

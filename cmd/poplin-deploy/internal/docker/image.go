@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
+	"path"
 	"reflect"
 	"strings"
 	"time"
@@ -58,4 +59,17 @@ func (i *Image) UnmarshalJSON(text []byte) error {
 func (i Image) HasContentOf(other Image) bool {
 	isKnown := len(i.content.RootFS.Layers) > 0
 	return isKnown && reflect.DeepEqual(i.content, other.content) && maps.Equal(i.Config.Labels, other.Config.Labels)
+}
+
+// ShortReference removes Docker's defaults from a reference.
+func ShortReference(reference string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(reference, "docker.io/"), "library/"), ":latest")
+}
+
+// RepositoryOf returns a reference without its tag and digest.
+func RepositoryOf(reference string) string {
+	reference, _, _ = strings.Cut(reference, "@")
+	dir, name := path.Split(ShortReference(reference))
+	name, _, _ = strings.Cut(name, ":")
+	return dir + name
 }

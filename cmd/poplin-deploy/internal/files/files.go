@@ -13,6 +13,8 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -66,4 +68,28 @@ func refuse(what, remedy string) error {
 		return r
 	}
 	return deploy.Error{What: strings.Map(printable, what), Remedy: strings.Map(printable, remedy)}
+}
+
+// Below returns the files at a path of the project, or in that directory.
+func (l List) Below(dir string) List {
+	out := List{}
+	for name, entry := range l {
+		if rest, ok := strings.CutPrefix(name, dir); dir == "." || (ok && (rest == "" || rest[0] == '/')) {
+			out[name] = entry
+		}
+	}
+	return out
+}
+
+// Below returns a path relative to a directory, if it is that directory or in it.
+func Below(dir, path string) (string, bool) {
+	relative, err := filepath.Rel(dir, path)
+	return relative, err == nil && filepath.IsLocal(relative)
+}
+
+// AreSame reports whether two paths lead to the same file.
+func AreSame(a, b string) bool {
+	x, errX := os.Stat(a)
+	y, errY := os.Stat(b)
+	return errX == nil && errY == nil && os.SameFile(x, y)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -114,4 +115,16 @@ func (h Host) unmeasured(p Project) (mounts []Mount) {
 
 	slices.SortFunc(out, Mount.compare)
 	return out
+}
+
+// CanWrite reports whether one of some containers has a writable mount of a path of the host, or of a directory above it.
+func CanWrite(containers []docker.Container, path string) bool {
+	for _, c := range containers {
+		for _, m := range c.Mounts {
+			if _, ok := files.Below(m.Source, path); ok && m.RW {
+				return true
+			}
+		}
+	}
+	return false
 }

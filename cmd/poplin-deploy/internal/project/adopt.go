@@ -3,42 +3,38 @@ package project
 import (
 	"cmp"
 	"fmt"
-	"maps"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
-	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/version"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// isForeign reports whether somebody has started a container of the project from another directory.
-func (p *Project) isForeign(c docker.Container) bool {
-	_, isHome := below(p.dir().Path, c.Config.Labels[docker.DirLabel])
-	return !isOurs(c) && !isHome
-}
-
 // claim refuses a project that is somebody else's, or adopts it on request. One that runs from the repository needs no request.
-func (p *preparation) claim() error {
-	for _, c := range lists.Filter(p.own(), p.isForeign) {
+func (p *Project) claim(f *version.Files, seen docker.Snapshot, mayAdopt bool) error {
+	for _, c := range lists.Filter(seen.Of(p.name), p.paths().IsForeign) {
 		dir := c.Config.Labels[docker.DirLabel]
-		if _, isFromGit := below(p.host.ConfigDir, dir); isFromGit || p.state.Adopted {
+		if _, isFromGit := files.Below(p.host.ConfigDir, dir); isFromGit || p.state.Adopted {
 			continue
 		}
 
-		if !p.request.Adopt {
+		if !mayAdopt {
 			return deploy.Error{
 				What: fmt.Sprintf("the compose project %s already runs from %s", p.name, dir),
-				Remedy: "to take it over with its data, run " + deploy.Command(deploy.Adopt, p.spec.Name) +
+				Remedy: "to take it over with its data, run " + deploy.Command(deploy.Adopt, f.Spec().Name) +
 					"; or set another spec.composeName",
 			}
 		}
-		if err := p.moveHome(dir); err != nil {
+
+		a := adoption{project: p.name, home: filepath.Join(f.Home, f.Base()), docker: seen, log: p.log}
+		if err := a.moveHome(dir); err != nil {
 			return err
 		}
 
@@ -48,45 +44,52 @@ func (p *preparation) claim() error {
 	return nil
 }
 
+// adoption moves the directory of a project that somebody has started elsewhere.
+type adoption struct {
+	project string
+	home    string // where its compose file belongs
+	docker  docker.Snapshot
+	log     *slog.Logger
+}
+
 // moveHome renames the directory of a project, unless a person has moved its files already. Running containers keep their mounts.
 // A link stays behind, so that they also find them after a restart.
-func (p *preparation) moveHome(dir string) error {
-	home := filepath.Join(p.dir().Path, p.base())
-	if entries, _ := os.ReadDir(home); len(entries) > 0 || !durable.Exists(dir) {
+func (a adoption) moveHome(dir string) error {
+	if entries, _ := os.ReadDir(a.home); len(entries) > 0 || !durable.Exists(dir) {
 		return nil
 	}
 
-	byHand := fmt.Sprintf("run `docker compose -p %s stop`, move its data and env files to %s, and adopt it again", p.name, home)
+	byHand := fmt.Sprintf("run `docker compose -p %s stop`, move its data and env files to %s, and adopt it again", a.project, a.home)
 	resolved, err := filepath.EvalSymlinks(dir)
-	if err != nil || p.isShared(dir) || p.isShared(resolved) {
+	if err != nil || a.isShared(dir) || a.isShared(resolved) {
 		return deploy.Error{What: dir + " may have more than this project, so it is not moved", Remedy: byHand}
 	}
 
-	if err := p.keepPrivate(resolved); err != nil {
+	if err := a.keepPrivate(resolved); err != nil {
 		return deploy.Error{What: err.Error(), Remedy: byHand}
 	}
 
 	// Unlike os.Rename, the system call replaces an empty directory.
-	if err := cmp.Or(os.MkdirAll(filepath.Dir(home), 0o755), syscall.Rename(resolved, home)); err != nil {
-		return deploy.Error{What: fmt.Sprintf("cannot move %s to %s: %v", dir, home, err), Remedy: byHand}
+	if err := cmp.Or(os.MkdirAll(filepath.Dir(a.home), 0o755), syscall.Rename(resolved, a.home)); err != nil {
+		return deploy.Error{What: fmt.Sprintf("cannot move %s to %s: %v", dir, a.home, err), Remedy: byHand}
 	}
-	if err := os.Symlink(home, resolved); err != nil {
-		return cmp.Or(os.Rename(home, resolved), err)
+	if err := os.Symlink(a.home, resolved); err != nil {
+		return cmp.Or(os.Rename(a.home, resolved), err)
 	}
 
-	p.log.Info("moved the directory", "from", dir, "to", home)
+	a.log.Info("moved the directory", "from", dir, "to", a.home)
 	return nil
 }
 
 // keepPrivate closes a directory to other users if only a parent has kept them out, as a home directory does.
-func (p *preparation) keepPrivate(dir string) error {
+func (a adoption) keepPrivate(dir string) error {
 	for parent := filepath.Dir(dir); parent != filepath.Dir(parent); parent = filepath.Dir(parent) {
 		if info, err := os.Stat(parent); err == nil && info.Mode()&0o001 != 0 {
 			continue
 		}
 
-		for _, c := range p.own() {
-			if slices.ContainsFunc(c.Mounts, func(m docker.Mount) bool { return isSameFile(m.Source, dir) }) {
+		for _, c := range a.docker.Of(a.project) {
+			if slices.ContainsFunc(c.Mounts, func(m docker.Mount) bool { return files.AreSame(m.Source, dir) }) {
 				return fmt.Errorf("outside of %s, all users of the host could read %s", parent, dir)
 			}
 		}
@@ -97,7 +100,7 @@ func (p *preparation) keepPrivate(dir string) error {
 
 // isShared reports whether a directory is one such as /opt or a home directory, or has another project.
 // It also covers those in a clone, in which git would see the move as a change.
-func (p *preparation) isShared(dir string) bool {
+func (a adoption) isShared(dir string) bool {
 	if slices.Contains([]string{"/", "/home", "/usr", "/var"}, filepath.Dir(dir)) {
 		return true
 	}
@@ -108,53 +111,8 @@ func (p *preparation) isShared(dir string) bool {
 		}
 	}
 
-	return slices.ContainsFunc(p.existing, func(c docker.Container) bool {
-		_, isInside := below(dir, c.Config.Labels[docker.DirLabel])
-		return isInside && c.Project() != p.name
+	return slices.ContainsFunc(a.docker.Containers, func(c docker.Container) bool {
+		_, isInside := files.Below(dir, c.Config.Labels[docker.DirLabel])
+		return isInside && c.Project() != a.project
 	})
-}
-
-// checkAdoptedVariables refuses to replace a value with a default. The container has it from a shell, or from --env-file.
-func (p *preparation) checkAdoptedVariables(c docker.Container, s compose.Service) error {
-	var missing []string
-	compare := func(old, next string) {
-		if old != strings.ReplaceAll(next, "$$", "$") {
-			missing = append(missing, p.inputs.DefaultsIn(next)...)
-		}
-	}
-
-	if s.Image != "" {
-		compare(c.Config.Image, s.Image)
-	}
-	if len(s.Command) > 0 {
-		compare(strings.Join(c.Config.Cmd, " "), strings.Join(s.Command, " "))
-	}
-
-	for _, entry := range c.Config.Env {
-		name, old, _ := strings.Cut(entry, "=")
-		if next, isListed := s.Environment[name]; next != nil {
-			compare(old, *next)
-		} else if isListed && old != "" {
-			missing = append(missing, name)
-		}
-	}
-
-	published := slices.Concat(slices.Collect(maps.Values(c.HostConfig.PortBindings))...)
-	for _, port := range s.Ports {
-		if !slices.Contains(published, docker.Binding{HostIP: port.HostIP, HostPort: port.Published}) {
-			missing = append(missing, p.inputs.DefaultsIn(port.HostIP+":"+port.Published)...)
-		}
-	}
-
-	if len(missing) == 0 {
-		return nil
-	}
-
-	slices.Sort(missing)
-	return deploy.Error{
-		What: fmt.Sprintf("service %s runs with values that .env lacks, and would get the defaults of %s",
-			c.Service(), strings.Join(slices.Compact(missing), ", ")),
-		Remedy: fmt.Sprintf("add the variables with which it was started to %s, and run %s",
-			filepath.Join(p.dir().Path, p.base(), ".env"), deploy.Command(deploy.Apply, p.spec.Name)),
-	}
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 const withSource = ", volumes: [{type: bind, source: ./, target: /app}]"
@@ -18,7 +20,7 @@ func TestServerWithMountedSourceIsDrainedAndReplaced(t *testing.T) {
 			old := f.of("web")[0]
 
 			for range 2 {
-				f.begin(stack("db", "crash", web), Request{})
+				f.begin(stack("db", "crash", web), state.Request{})
 				if !slices.Contains(f.drained, old.ID) {
 					t.Error("the files have changed without a drain")
 				}
@@ -59,7 +61,7 @@ func TestRevertDoesNotWaitForTheServerThatItReplaces(t *testing.T) {
 		f.deploy(stack("db", "job", web), "")
 		f.deploy(stack("db", "crash", web), "job migrate has exited with code 3")
 
-		f.begin(stack("db", "job", web), Request{})
+		f.begin(stack("db", "job", web), state.Request{})
 		f.of("web")[0].Image = "deaf" // it has loaded the bad code
 		f.Deploy(t.Context())
 		f.wantEvents("start php", "stop deaf")

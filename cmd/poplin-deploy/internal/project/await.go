@@ -9,7 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
-	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/wake"
 )
@@ -23,9 +23,6 @@ const (
 
 	// slowTime is how long a turn waits for a container before status names it.
 	slowTime = 15 * time.Second
-
-	// maxCompleted limits the digests that are remembered for a job.
-	maxCompleted = 100
 )
 
 // readiness is what a turn has seen of a container.
@@ -36,7 +33,7 @@ type readiness struct {
 }
 
 // await returns when the jobs among services have succeeded, and the others have been ready for the time to settle.
-func (t *turn) await(ctx context.Context, services []Service) error {
+func (t *turn) await(ctx context.Context, services []state.Service) error {
 	defer t.balancer.WaitFor("")
 
 	for {
@@ -47,7 +44,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 		containers = lists.Filter(containers, func(c docker.Container) bool { return !t.isOutgoing(c) })
 
 		var pods map[string]deploy.Pod
-		if slices.ContainsFunc(services, func(s Service) bool { return s.Pod }) {
+		if slices.ContainsFunc(services, func(s state.Service) bool { return s.Pod }) {
 			if pods, err = t.balancer.Pods(ctx); err != nil {
 				return err
 			}
@@ -55,7 +52,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 
 		isDone := true
 		for _, s := range services {
-			hasSettled, err := t.judge(s, lists.Filter(containers, s.matches), pods)
+			hasSettled, err := t.judge(s, lists.Filter(containers, s.Matches), pods)
 			if err != nil {
 				t.culprit = s.Name
 				return err
@@ -66,7 +63,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 		t.balancer.WaitFor(t.slowContainer(services, containers, pods))
 		t.admit(services, containers, isDone)
 		if isDone && time.Since(t.admitted) >= t.host.Settle {
-			t.recordVolumes(containers)
+			t.state.RecordVolumes(containers)
 			return t.save()
 		}
 		if err := pause(ctx); err != nil {
@@ -76,11 +73,12 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 }
 
 // slowContainer describes the first container that keeps the turn waiting, or returns "".
-func (t *turn) slowContainer(services []Service, containers []docker.Container, pods map[string]deploy.Pod) string {
+func (t *turn) slowContainer(services []state.Service, containers []docker.Container, pods map[string]deploy.Pod) string {
 	for _, s := range services {
-		for _, c := range lists.Filter(containers, s.matches) {
+		for _, c := range lists.Filter(containers, s.Matches) {
 			if lack := notReady(s, c, pods); lack != "" && c.Runs() && time.Since(c.State.StartedAt) >= slowTime {
-				return fmt.Sprintf("%s, which %s; it may take %s, and `docker kill %[1]s` ends the turn", nameOf(c), lack, t.timeout(s))
+				return fmt.Sprintf("%s, which %s; it may take %s, and `docker kill %[1]s` ends the turn",
+					c.PlainName(), lack, t.host.timeout(s))
 			}
 		}
 	}
@@ -88,19 +86,19 @@ func (t *turn) slowContainer(services []Service, containers []docker.Container, 
 }
 
 // timeout returns how long a job may take to end, or another service to get ready.
-func (p *Project) timeout(s Service) time.Duration {
-	if s.Kind == Job {
-		return p.host.JobTimeout
+func (h *Host) timeout(s state.Service) time.Duration {
+	if s.Kind == state.Job {
+		return h.JobTimeout
 	}
-	return p.host.StartTimeout + s.HealthTime
+	return h.StartTimeout + s.HealthTime
 }
 
 // admit ends the drain when the awaited services are ready, so that a version that crashes at a request does so during its turn.
 // A container without a health check that is no pod gives no sign of that, so it has to settle first. So does one that has crashed.
-func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettled bool) {
+func (t *turn) admit(awaited []state.Service, containers []docker.Container, haveSettled bool) {
 	var admitted []string
-	for _, s := range lists.Filter(awaited, func(s Service) bool { return !t.isCompleted(s) }) {
-		for _, c := range lists.Filter(containers, s.matches) {
+	for _, s := range lists.Filter(awaited, func(s state.Service) bool { return !t.state.IsCompleted(s) }) {
+		for _, c := range lists.Filter(containers, s.Matches) {
 			givesNoSign := !s.Pod && s.HealthTime == 0 && t.state.Proven[s.Name] != s.Digest
 			if r := t.ready[c.ID]; !haveSettled && (r.since.IsZero() || r.hasCrashed || givesNoSign) {
 				return
@@ -122,28 +120,28 @@ func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettl
 }
 
 // judge reports whether a service has passed, and records that. The error says why it never will.
-func (t *turn) judge(s Service, containers []docker.Container, pods map[string]deploy.Pod) (bool, error) {
-	if t.isCompleted(s) {
+func (t *turn) judge(s state.Service, containers []docker.Container, pods map[string]deploy.Pod) (bool, error) {
+	if t.state.IsCompleted(s) {
 		return true, nil
 	}
 	if len(containers) < s.Replicas {
-		return false, t.lacksContainer(s)
+		return false, t.diagnose().lacksContainer(s)
 	}
 
 	// The new version of a server does not become a job by ending.
-	mayEnd := s.Kind == Job || (s.Kind == Either && cmp.Or(t.state.Proven[s.Name], s.Digest) == s.Digest)
-	isNew := slices.ContainsFunc(t.started, func(other Service) bool { return other.Name == s.Name })
-	mayEnd = mayEnd && (isNew || !slices.ContainsFunc(containers, t.hasRunTooLong))
+	mayEnd := s.Kind == state.Job || (s.Kind == state.Either && cmp.Or(t.state.Proven[s.Name], s.Digest) == s.Digest)
+	isNew := slices.ContainsFunc(t.started, func(other state.Service) bool { return other.Name == s.Name })
+	mayEnd = mayEnd && (isNew || !slices.ContainsFunc(containers, t.host.hasRunTooLong))
 
 	if mayEnd && len(lists.Filter(containers, docker.Container.Succeeded)) == len(containers) {
-		t.recordCompletion(s)
+		t.state.RecordCompletion(s)
 		return true, nil
 	}
 
 	hasSettled := true
 	for _, c := range lists.Filter(containers, func(c docker.Container) bool { return !mayEnd || !c.Succeeded() }) {
 		if fault := t.follow(s, c, pods); fault != "" {
-			return false, t.failure(s, c, fault)
+			return false, t.diagnose().failure(s, c, fault)
 		}
 
 		since := t.ready[c.ID].since
@@ -156,17 +154,11 @@ func (t *turn) judge(s Service, containers []docker.Container, pods map[string]d
 	return hasSettled, nil
 }
 
-func (p *Project) recordCompletion(s Service) {
-	completed := append(p.state.Completed[s.Name], s.Digest)
-	p.state.Completed[s.Name] = completed[max(len(completed)-maxCompleted, 0):]
-	delete(p.state.Proven, s.Name)
-}
-
 // follow updates the readiness of a container. It returns what the container has done if that fails the turn.
-func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod) string {
+func (t *turn) follow(s state.Service, c docker.Container, pods map[string]deploy.Pod) string {
 	r, isKnown := t.ready[c.ID]
 	hasRestarted := (isKnown && c.RestartCount != r.restarts) || c.State.Status == docker.Restarting
-	isUnhealthy := s.Kind != Job && c.Runs() && !works(c)
+	isUnhealthy := s.Kind != state.Job && c.Runs() && !c.Works()
 	waitsFor := notReady(s, c, pods)
 
 	switch {
@@ -184,8 +176,10 @@ func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod)
 	r.restarts = c.RestartCount
 	t.ready[c.ID] = r
 
-	timeout := t.timeout(s)
-	hasCompany := slices.ContainsFunc(t.started, func(other Service) bool { return other.Name != s.Name && !t.isCompleted(other) })
+	timeout := t.host.timeout(s)
+	hasCompany := slices.ContainsFunc(t.started, func(other state.Service) bool {
+		return other.Name != s.Name && !t.state.IsCompleted(other)
+	})
 
 	switch waited := time.Since(t.began); {
 	case (hasRestarted || isUnhealthy) && hasCompany && waited < restartGrace:
@@ -199,9 +193,9 @@ func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod)
 }
 
 // notReady says what a running container still lacks, or returns "".
-func notReady(s Service, c docker.Container, pods map[string]deploy.Pod) string {
+func notReady(s state.Service, c docker.Container, pods map[string]deploy.Pod) string {
 	switch pod, isPod := pods[c.ID]; {
-	case s.Kind == Job:
+	case s.Kind == state.Job:
 		return "has not ended"
 	case c.State.Health.Status == docker.Starting:
 		return "has not passed its health check"
@@ -228,39 +222,6 @@ func fault(c docker.Container) string {
 		return "fails its health check"
 	}
 	return "has exited and restarted"
-}
-
-func (p *Project) failure(s Service, c docker.Container, fault string) deploy.Error {
-	e := deploy.Error{
-		What:   "service " + s.Name + " " + fault,
-		Remedy: p.readLogs(s.Name) + "; then revert the commit, or " + p.applyAgain(),
-	}
-
-	if s.Kind == Job {
-		e.What = "job " + s.Name + " " + fault
-	}
-	if c.Succeeded() && !s.AlwaysRestarts {
-		e.Remedy = "if it is meant to end, add it to spec.jobs. Otherwise " + e.Remedy
-	}
-
-	cause := cmp.Or(p.missingFile(c), p.closedDirectory(c, hasOnlyPlaceholder), p.changedFile(c), p.closedDirectory(c, durable.Exists))
-	if cause.What != "" {
-		e.Remedy += ". A possible cause: " + cause.What + "; " + cause.Remedy
-	}
-	return e
-}
-
-func (p *Project) lacksContainer(s Service) deploy.Error {
-	return deploy.Error{What: "service " + s.Name + " has lost a container", Remedy: p.applyAgain()}
-}
-
-func (p *Project) applyAgain() string {
-	return "run " + deploy.Command(deploy.Apply, p.state.Plan.Target.Project.Name)
-}
-
-// readLogs returns the remedy that shows the output of a service.
-func (p *Project) readLogs(service ...string) string {
-	return "read " + deploy.Command(deploy.Logs, p.state.Plan.Target.Project.Name, service...)
 }
 
 func pause(ctx context.Context) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 const builtOrPulled = "{app: {image: shop, build: {context: ./app, dockerfile: Dockerfile}}}"
@@ -29,8 +30,8 @@ func TestBuildDoesNotFallBackToItsImage(t *testing.T) {
 		f.wantWarning("")
 
 		f.committed = map[string]string{"app/docker/Dockerfile": "FROM scratch"}
-		f.refuses(builtOrPulled, Request{}, "the commit has no app/Dockerfile")
-		f.refuses("{renamed: {image: shop, build: {context: ./app, dockerfile: Dockerfile}}}", Request{}, "has no app/Dockerfile")
+		f.refuses(builtOrPulled, state.Request{}, "the commit has no app/Dockerfile")
+		f.refuses("{renamed: {image: shop, build: {context: ./app, dockerfile: Dockerfile}}}", state.Request{}, "has no app/Dockerfile")
 
 		f.committed = nil
 		f.deploy(builtOrPulled, "")
@@ -123,7 +124,7 @@ func TestEndlessBuildsHoldUpNoRevert(t *testing.T) {
 			t.Cleanup(func() { <-done })
 			go func() {
 				defer close(done)
-				_, _ = other.prepare(project, Request{})
+				_, _ = other.prepare(project, state.Request{})
 			}()
 
 			time.Sleep(time.Millisecond)
@@ -144,7 +145,7 @@ func TestEndlessBuildsHoldUpNoRevert(t *testing.T) {
 		wantWait(wiki, "the build of the project staging or blog")
 
 		began := time.Now()
-		_, err := f.prepare(builtOrPulled, Request{})
+		_, err := f.prepare(builtOrPulled, state.Request{})
 		if err != nil || time.Since(began) > 0 {
 			t.Errorf("the revert has waited for %s: %v", time.Since(began), err)
 		}
@@ -162,7 +163,7 @@ func TestRebuiltJobRunsOnlyWithANewServer(t *testing.T) {
 		f.deploy(project, "")
 
 		s.builds["job"]-- // its next build is cached
-		f.begin(project, Request{Pull: true})
+		f.begin(project, state.Request{Pull: true})
 		f.Deploy(t.Context())
 		f.wantEvents("stop app1", "start app2", "start job2")
 
@@ -186,7 +187,8 @@ func TestBuildsDoNotPileUp(t *testing.T) {
 		s.wantImages("app3", "app4")
 
 		for range 3 {
-			f.refuses("{next: {build: {context: ./app, dockerfile: Dockerfile}}, db: {image: typo}}", Request{}, "cannot get the image")
+			f.refuses("{next: {build: {context: ./app, dockerfile: Dockerfile}}, db: {image: typo}}", state.Request{},
+				"cannot get the image")
 		}
 		s.wantImages("app3", "app4", "next3")
 	})

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 // Release 0.4.0 has stored these digests. With others, an upgrade would replace all containers and run finished migrations again.
@@ -25,7 +27,7 @@ volumes: {data: {name: shop_data}}`
 	}
 
 	simulate(t, func(t *testing.T, f *fake) {
-		plan, err := f.prepare(project, Request{})
+		plan, err := f.prepare(project, state.Request{})
 		f.must(err)
 
 		got := map[string]string{"the target": plan.Target.Digest()}
@@ -61,7 +63,7 @@ func TestCompatibleKeyOfABuild(t *testing.T) {
 		f.state.Images = []map[string]string{{"app built from 8efd889b7c59e0b2d7ea1759909d4012": "old"}}
 		f.upgradeCompose(`"yes"`, `'yes'`)
 
-		plan, err := f.prepare(project, Request{})
+		plan, err := f.prepare(project, state.Request{})
 		f.must(err)
 
 		if !maps.Equal(plan.Images, map[string]string{"app built from 6b2f6ff66dec40816bd639bdf5404ef6": "old"}) {

@@ -10,25 +10,24 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/places"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // This file has what the commands that export, import or restart a project need of its state.
 
-// PrivateDir is the entry of a project's state directory that no archive needs.
-const PrivateDir = privateDir
-
 // Naturalize turns the state that another host has written into that of a removed project, whose data is in some volumes.
 // The project starts only when the places that the archive lacks have data again, unless givesUpGaps is set.
 func (h *Host) Naturalize(name string, volumes []string, givesUpGaps bool) error {
 	p, err := h.load(name)
-	if err != nil || !durable.Exists(p.path(stateFile)) {
+	if err != nil || !durable.Exists(p.path(state.File)) {
 		return err
 	}
 
-	p.state.Outcome = Outcome{}
+	p.state.Outcome = state.Outcome{}
 	p.state.Adopted = false
 	p.state.Instance = ""
 	p.state.Drain = nil
@@ -46,12 +45,12 @@ func (h *Host) Naturalize(name string, volumes []string, givesUpGaps bool) error
 	p.record.IsStopped = false
 	p.record.Policies = nil
 	p.record.Mounts = lists.Filter(p.record.Mounts, func(m inventory.Mount) bool {
-		_, isInside := below(inventory.Resolve(p.dir().Path), inventory.Resolve(m.Place.Name()))
+		_, isInside := files.Below(inventory.Resolve(p.dir().Path), inventory.Resolve(m.Place.Name()))
 		hasArrived := slices.Contains(volumes, m.Volume) || (m.Place.Kind() == places.Path && isInside)
 		return hasArrived || (m.Content == inventory.Filled && !givesUpGaps)
 	})
 
-	if err := os.RemoveAll(p.path(privateDir)); err != nil {
+	if err := os.RemoveAll(p.path(state.PrivateDir)); err != nil {
 		return err
 	}
 	if err := cmp.Or(p.closeImportedDir(), p.saveHistory(), p.saveRecord()); err != nil {
@@ -83,14 +82,14 @@ func (h *Host) CheckRestart(name, service string) error {
 	}
 
 	var names []string
-	for _, s := range p.servers() {
+	for _, s := range p.state.Servers() {
 		names = append(names, s.Name)
 	}
 
 	switch {
 	case slices.Contains(names, service):
 		return nil
-	case slices.ContainsFunc(p.state.Plan.Services, func(s Service) bool { return s.Name == service }):
+	case slices.ContainsFunc(p.state.Plan.Services, func(s state.Service) bool { return s.Name == service }):
 		return fmt.Errorf("%s is a job; to run it again, change one of its labels", service)
 	}
 	return fmt.Errorf("the project has no service %s; it has %s", service, strings.Join(names, ", "))

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 // mounting returns a service with a mount at /data. The source is a path, the name of a volume, or "" for an anonymous one.
@@ -63,10 +64,10 @@ func TestEditsThatLoseDataAreRefused(t *testing.T) {
 
 			place := places.Place(strings.Replace(c.place, "DIR", f.dir().Path, 1))
 			dir := f.fill(c.before)
-			f.refuses(c.after, Request{}, "without its data in "+string(place))
+			f.refuses(c.after, state.Request{}, "without its data in "+string(place))
 
 			f.leaveBehind = places.List{"volume:other", "node:alpha"}
-			f.refuses(c.after, Request{}, "without its data")
+			f.refuses(c.after, state.Request{}, "without its data")
 
 			f.leaveBehind = places.List{place}
 			if f.deploy(c.after, ""); !inventory.HasFiles(dir, nil) {
@@ -81,7 +82,7 @@ func TestRemedyKeepsThePlacesThatAreGivenUp(t *testing.T) {
 		f.fill(mounting("db", "old"))
 		f.leaveBehind = places.List{"node:alpha"}
 
-		_, err := f.prepare(mounting("db", "new"), Request{})
+		_, err := f.prepare(mounting("db", "new"), state.Request{})
 		if e, _ := errors.AsType[deploy.Error](err); !strings.Contains(e.Remedy, `leave-behind: "node:alpha, volume:old"`) {
 			t.Errorf("got %v, with the remedy %q", err, e.Remedy)
 		}
@@ -103,11 +104,11 @@ func TestOnlyAWholeCopyOfStoppedDataCounts(t *testing.T) {
 		copyData := func() { f.must(exec.Command("cp", "-a", from+"/.", f.createVolume("new", nil)).Run()) }
 
 		copyData()
-		f.refuses(mounting("db", "new"), Request{}, "without its data")
+		f.refuses(mounting("db", "new"), state.Request{}, "without its data")
 
 		f.write(filepath.Join(from, "rows"), "precious, and more")
 		f.must(f.Stop(t.Context()))
-		f.refuses(mounting("db", "new"), Request{}, "without its data")
+		f.refuses(mounting("db", "new"), state.Request{}, "without its data")
 
 		copyData()
 		f.deploy(mounting("db", "new"), "")
@@ -149,9 +150,9 @@ func TestMissingDataRefusesTheStart(t *testing.T) {
 			f.prune()
 			f.open("shop")
 			f.Measure(t.Context())
-			f.refuses(project, Request{}, "which is missing")
+			f.refuses(project, state.Request{}, "which is missing")
 
-			f.begin(project, Request{Empty: true})
+			f.begin(project, state.Request{Empty: true})
 			f.Deploy(t.Context())
 			f.deploy(project, "")
 		})
@@ -163,16 +164,16 @@ func TestTwoProjectsDoNotWriteOneVolume(t *testing.T) {
 
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.open("prod")
-		_, err := f.prepare(project, Request{})
+		_, err := f.prepare(project, state.Request{})
 		f.must(err)
 
 		f.open("staging")
-		f.refuses(project, Request{}, "which the project prod writes too")
+		f.refuses(project, state.Request{}, "which the project prod writes too")
 
 		f.open("prod")
 		f.deploy(project, "")
 		f.open("staging")
-		f.refuses(project, Request{}, "which the project prod writes too")
+		f.refuses(project, state.Request{}, "which the project prod writes too")
 		f.deploy(strings.Replace(project, "name: pg", "name: pg, external: true", 1), "")
 
 		f.open("prod")
@@ -183,7 +184,7 @@ func TestTwoProjectsDoNotWriteOneVolume(t *testing.T) {
 func TestStartFirstNeedsALabelForWritableMounts(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.deploy(mounting("db", "pg"), "")
-		f.refuses(mounting("db", "pg", startFirst), Request{}, "two containers of service db would write to volume:pg")
+		f.refuses(mounting("db", "pg", startFirst), state.Request{}, "two containers of service db would write to volume:pg")
 
 		f.deploy(mounting("db", "pg", sharedStartFirst), "")
 		f.wantEvents("start db", "stop db")
@@ -224,13 +225,14 @@ func TestRenamedProjectNeedsItsData(t *testing.T) {
 // Release 0.5.0 has removed the containers of a stopped project, and has kept only their mounts.
 func TestCompatibleStoppedCopy(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
-		f.write(f.path(stateFile), `{"version": 1, "completed": {}, "proven": {}, "volumes": {}, "definitions": {}}`)
-		f.write(f.path(historyFile), `{"version": 1, "mounts": [{"Type": "volume", "Name": "pg", "Destination": "/data", "RW": true}]}`)
+		f.write(f.path(state.File), `{"version": 1, "completed": {}, "proven": {}, "volumes": {}, "definitions": {}}`)
+		f.write(f.path(state.HistoryFile),
+			`{"version": 1, "mounts": [{"Type": "volume", "Name": "pg", "Destination": "/data", "RW": true}]}`)
 		f.open("shop")
-		f.refuses(mounting("db", "pg"), Request{}, "had data in volume:pg")
+		f.refuses(mounting("db", "pg"), state.Request{}, "had data in volume:pg")
 
 		f.write(filepath.Join(f.createVolume("pg", nil), "rows"), "precious")
-		f.refuses(mounting("db", "other"), Request{}, "without its data in volume:pg")
+		f.refuses(mounting("db", "other"), state.Request{}, "without its data in volume:pg")
 		f.deploy(mounting("db", "pg"), "")
 	})
 }
@@ -242,11 +244,11 @@ func TestCompatibleRecord(t *testing.T) {
 
 		simulate(t, func(t *testing.T, f *fake) {
 			f.must(err)
-			f.write(f.path(recordFile), string(content))
+			f.write(f.path(state.RecordFile), string(content))
 			f.open("shop")
 			f.must(f.saveRecord())
 
-			saved, err := os.ReadFile(f.path(recordFile))
+			saved, err := os.ReadFile(f.path(state.RecordFile))
 			if f.must(err); string(saved) != want || !f.Outcome().Stopped {
 				t.Errorf("%s: got %s", name, saved)
 			}
@@ -263,7 +265,7 @@ func TestChangedCommittedFileIsData(t *testing.T) {
 		f.committed["README"] = "a later commit"
 		f.deploy(mounting("db", "./data"), "")
 		f.open("shop")
-		f.refuses(mounting("db", "./store"), Request{}, "without its data")
+		f.refuses(mounting("db", "./store"), state.Request{}, "without its data")
 	})
 }
 
@@ -280,7 +282,7 @@ func TestOnlyARunningServiceEmptiesItsDirectory(t *testing.T) {
 		f.Measure(t.Context())
 		f.act("stop", f.containers[0])
 		f.must(os.Remove(rows))
-		f.refuses(project, Request{}, "missing or empty")
+		f.refuses(project, state.Request{}, "missing or empty")
 	})
 }
 
@@ -319,14 +321,15 @@ func TestRenamedProjectKnowsItsDataBeforeItsFirstTurn(t *testing.T) {
 
 		f.prune()
 		f.open("docs")
-		f.refuses(project, Request{}, "had data in volume:fixed")
+		f.refuses(project, state.Request{}, "had data in volume:fixed")
 	})
 }
 
 func TestImageThatMovesItsDataIsRefused(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.fill(mounting("db", "pg"))
-		f.refuses(strings.Replace(mounting("db", "pg"), "image: db", "image: 'postgres:18'", 1), Request{}, "now keeps its data at /")
+		f.refuses(strings.Replace(mounting("db", "pg"), "image: db", "image: 'postgres:18'", 1), state.Request{},
+			"now keeps its data at /")
 	})
 }
 
@@ -335,7 +338,7 @@ func TestNewMountHidesNoData(t *testing.T) {
 
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.write(filepath.Join(f.fill(mounting("db", "./data")), "uploads/photo"), "precious")
-		f.refuses(fmt.Sprintf(project, "./uploads", "uploads"), Request{}, "without its data")
+		f.refuses(fmt.Sprintf(project, "./uploads", "uploads"), state.Request{}, "without its data")
 		f.deploy(fmt.Sprintf(project, "./cache", "cache"), "")
 		f.deploy(fmt.Sprintf(project, "./data/uploads", "uploads"), "")
 	})
@@ -357,7 +360,7 @@ func TestRemediesForReplacedPlacesWork(t *testing.T) {
 			f.deploy(c.before, "")
 			f.must(f.Stop(t.Context()))
 
-			if _, err := f.prepare(c.after, Request{}); err == nil || !strings.Contains(Explain(err).Remedy, c.says) {
+			if _, err := f.prepare(c.after, state.Request{}); err == nil || !strings.Contains(Explain(err).Remedy, c.says) {
 				t.Fatalf("%s: %#v", c.step, err)
 			}
 			f.must(exec.Command("sh", "-ec", `cd "$0"; `+c.step, f.dir().Path).Run())

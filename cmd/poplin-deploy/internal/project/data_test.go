@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 func TestRestart(t *testing.T) {
@@ -20,7 +22,7 @@ volumes: {data: {name: shop_data}}`
 		all := []string{"stop db", "start db", "stop web", "start web"}
 		for service, want := range map[string][]string{"web": all[2:], "db": all, "": all} {
 			f.must(f.host.CheckRestart("shop", service))
-			f.begin(project, Request{Restart: true, Service: service})
+			f.begin(project, state.Request{Restart: true, Service: service})
 			f.Deploy(t.Context())
 			f.wantEvents(want...)
 		}

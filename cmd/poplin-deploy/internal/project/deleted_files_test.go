@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -28,7 +29,7 @@ func TestDeletedEnvFileIsNotUsed(t *testing.T) {
 		path := f.addFormerFile(".env", "TAG=bad")
 		f.deploy("{db: {image: a}}", "")
 
-		if used, _ := os.ReadFile(f.path(dotEnvFile)); len(used) > 0 || durable.Exists(path) {
+		if used, _ := os.ReadFile(f.path(state.DotEnvFile)); len(used) > 0 || durable.Exists(path) {
 			t.Errorf("compose got %q; the file exists: %v", used, durable.Exists(path))
 		}
 	})
@@ -37,7 +38,7 @@ func TestDeletedEnvFileIsNotUsed(t *testing.T) {
 func TestDeletedSecretStopsNothing(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.addFormerFile("key", "committed")
-		f.refuses(withSecret, Request{}, "which the commit deletes")
+		f.refuses(withSecret, state.Request{}, "which the commit deletes")
 	})
 }
 
@@ -59,9 +60,9 @@ func TestPasswordsCanMoveFromGitToTheHost(t *testing.T) {
 func TestOtherChangedFileCannotBeDeleted(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		f.write(f.addFormerFile("site.conf", "committed"), "changed")
-		f.refuses("{db: {image: a}}", Request{}, "site.conf was changed on this host, and deleted in git")
+		f.refuses("{db: {image: a}}", state.Request{}, "site.conf was changed on this host, and deleted in git")
 
-		f.begin("{db: {image: a}}", Request{Keep: true})
+		f.begin("{db: {image: a}}", state.Request{Keep: true})
 		f.Deploy(t.Context())
 		f.deploy("{db: {image: b}}", "")
 		if content, _ := os.ReadFile(filepath.Join(f.dir().Path, "site.conf")); string(content) != "changed" {

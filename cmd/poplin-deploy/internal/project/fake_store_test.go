@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/images"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -59,7 +60,7 @@ func (s *fakeStore) prune() {
 	}
 
 	maps.DeleteFunc(s.origins, func(id, _ string) bool { return isUnused(id) })
-	maps.DeleteFunc(s.tags, func(tag, id string) bool { return isUnused(id) || strings.HasPrefix(tag, tagRepository) })
+	maps.DeleteFunc(s.tags, func(tag, id string) bool { return isUnused(id) || strings.HasPrefix(tag, images.TagRepository) })
 }
 
 func (s *fakeStore) wantImages(want ...string) {

@@ -27,6 +27,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -49,7 +50,7 @@ type fake struct {
 	decrypts         bool
 	passwords        schema.ProjectSecrets
 	leaveBehind      places.List
-	target           *Target // of the last preparation
+	target           *state.Target // of the last preparation
 	dns              []netip.Addr
 	obstructedUntil  time.Time
 
@@ -95,18 +96,18 @@ func (f *fake) write(path, content string) {
 	f.must(os.WriteFile(path, []byte(content), 0o644))
 }
 
-func (f *fake) prepare(services string, r Request) (*Plan, error) {
+func (f *fake) prepare(services string, r state.Request) (*state.Plan, error) {
 	target, copyTo := f.commit(services)
 	return f.Prepare(f.t.Context(), target, r, copyTo)
 }
 
 // commit takes the text after "services:". The service web is a pod.
-func (f *fake) commit(services string) (*Target, func(dir string) error) {
+func (f *fake) commit(services string) (*state.Target, func(dir string) error) {
 	text := "services: " + services
 	tree := map[string]string{"compose.yaml": text}
 	maps.Copy(tree, f.committed)
 
-	target := &Target{
+	target := &state.Target{
 		Project: deploy.Project{Name: schema.Name{Namespace: "default", Name: "shop"}, ComposeName: f.name, Path: "shop"},
 		Files:   files.List{}, Network: "poplin",
 	}
@@ -137,7 +138,7 @@ func (f *fake) commit(services string) (*Target, func(dir string) error) {
 	}
 }
 
-func (f *fake) begin(services string, r Request) {
+func (f *fake) begin(services string, r state.Request) {
 	f.t.Helper()
 	plan, err := f.prepare(services, r)
 	f.must(err)
@@ -148,7 +149,7 @@ func (f *fake) begin(services string, r Request) {
 // deploy runs a turn, and checks its error.
 func (f *fake) deploy(services, wantError string) {
 	f.t.Helper()
-	f.begin(services, Request{})
+	f.begin(services, state.Request{})
 	f.Deploy(f.t.Context())
 
 	if o := f.Outcome(); o.Error.What != wantError || (o.Broken == "") != (wantError == "") {
@@ -156,7 +157,7 @@ func (f *fake) deploy(services, wantError string) {
 	}
 }
 
-func (f *fake) refuses(services string, r Request, want string) {
+func (f *fake) refuses(services string, r state.Request, want string) {
 	f.t.Helper()
 	f.events = nil
 
@@ -192,7 +193,7 @@ func (f *fake) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
 func (f *fake) LastFeed() deploy.Feed {
 	pods := map[string]deploy.Pod{}
 	for _, c := range f.containers {
-		if c.Runs() && isOn(c.Container, "poplin") {
+		if c.Runs() && c.IsOn("poplin") {
 			pods[c.ID] = deploy.Pod{Drained: slices.Contains(f.drained, c.ID), NotReady: map[string]string{"deaf": "port closed"}[c.Image]}
 		}
 	}
@@ -309,7 +310,7 @@ func (f *fake) act(command string, c *fakeContainer) {
 		c.started = time.Now()
 		f.events = append(f.events, "start "+c.Image)
 	case command == "stop" && c.Runs():
-		if isOn(c.Container, "poplin") && !slices.Contains(f.drained, c.ID) {
+		if c.IsOn("poplin") && !slices.Contains(f.drained, c.ID) {
 			command = "stop without a drain"
 		}
 		c.State = docker.State{Status: docker.Exited}
@@ -337,8 +338,8 @@ func (f *fake) up(args []string) {
 
 	var resolved compose.Config
 	var override volumesOverride
-	text, err := os.ReadFile(f.path(resolvedFile))
-	f.must(errors.Join(err, yaml.Unmarshal(text, &resolved), readJSON(f.path(volumesFile), &override)))
+	text, err := os.ReadFile(f.path(state.ResolvedFile))
+	f.must(errors.Join(err, yaml.Unmarshal(text, &resolved), readJSON(f.path(state.VolumesFile), &override)))
 
 	for s := resolved.Services[service]; len(f.of(service)) < scale; {
 		c := f.add(service, s.Image, f.dir().Path)
@@ -370,7 +371,7 @@ func (f *fake) up(args []string) {
 // createVolume returns the directory of a volume, which may exist.
 func (f *fake) createVolume(name string, options map[string]string) string {
 	dir := filepath.Join(f.host.ConfigDir, "volumes", name)
-	if !hasResource(f.volumes, name) {
+	if !docker.HasResource(f.volumes, name) {
 		f.volumes = append(f.volumes, docker.Resource{Name: name, Driver: "local", Mountpoint: dir, Options: options})
 		f.must(os.MkdirAll(dir, 0o755))
 	}

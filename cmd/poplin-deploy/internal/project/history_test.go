@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/images"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 func TestCompatibleHistoryAndLedger(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
-		ledgerPath := filepath.Join(f.host.StateDir, ledgerFile)
-		fixtures := map[string]string{"testdata/history-1.json": f.path(historyFile), "testdata/images-1.json": ledgerPath}
+		ledgerPath := filepath.Join(f.host.StateDir, images.LedgerFile)
+		fixtures := map[string]string{"testdata/history-1.json": f.path(state.HistoryFile), "testdata/images-1.json": ledgerPath}
 		for fixture, path := range fixtures {
 			content, err := os.ReadFile(fixture)
 			f.must(err)
@@ -22,7 +24,7 @@ func TestCompatibleHistoryAndLedger(t *testing.T) {
 		}
 
 		f.open("shop")
-		l, err := f.host.readLedger()
+		l, err := f.host.ledger().Read()
 		f.must(errors.Join(err, f.saveHistory(), jsonfile.Replace(ledgerPath, l)))
 
 		for fixture, path := range fixtures {

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -24,20 +25,20 @@ var ignoresPostStart = regexp.MustCompile(`^2\.[12]?\d\.`)
 
 // startWithHooks starts the new containers of a batch. containers are all of the project.
 func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.Container) error {
-	config, err := t.resolved()
+	config, err := t.paths().Resolved()
 	if err != nil {
 		return err
 	}
 
 	s := config.Services[b.Name]
-	fresh := lists.Filter(containers, func(c docker.Container) bool { return b.matches(c) && !c.Runs() })
+	fresh := lists.Filter(containers, func(c docker.Container) bool { return b.Matches(c) && !c.Runs() })
 	if len(s.PreStart)+len(s.PostStart) == 0 || len(fresh) == 0 {
 		return t.up(ctx, b, "--detach", "--no-recreate")
 	}
 
 	// A container also runs if its post_start has failed or was interrupted. The next turn has to replace it.
-	others := lists.Filter(t.history.Starting, func(id string) bool { return slices.Contains(ids(containers), id) })
-	t.history.Starting = append(others, ids(fresh)...)
+	others := lists.Filter(t.history.Starting, func(id string) bool { return slices.Contains(docker.IDs(containers), id) })
+	t.history.Starting = append(others, docker.IDs(fresh)...)
 	if err := t.saveHistory(); err != nil {
 		return err
 	}
@@ -49,7 +50,7 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, docker.HookError("a hook has not ended after "+limit.String()))
 	defer cancel()
 
-	if slices.ContainsFunc(b.among(containers), docker.Container.Runs) && len(t.current(b.Service, containers)) == 0 {
+	if slices.ContainsFunc(b.Among(containers), docker.Container.Runs) && len(t.current(b.Service, containers)) == 0 {
 		err = t.preStart(ctx, config, fresh[0])
 	}
 	if err == nil {
@@ -69,13 +70,13 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 }
 
 // explainHook blames a service for the failure of its hook, so that the host does not repeat a migration by itself.
-func (t *turn) explainHook(ctx context.Context, s Service, hasPreStart bool, err error) error {
+func (t *turn) explainHook(ctx context.Context, s state.Service, hasPreStart bool, err error) error {
 	// A post_start also fails if its container has crashed.
 	containers, _ := t.containers(ctx)
-	for _, c := range lists.Filter(containers, s.matches) {
+	for _, c := range lists.Filter(containers, s.Matches) {
 		if c.RestartCount > 0 || c.State.Status == docker.Exited {
 			t.culprit = s.Name
-			return t.failure(s, c, fault(c))
+			return t.diagnose().failure(s, c, fault(c))
 		}
 	}
 
@@ -86,12 +87,12 @@ func (t *turn) explainHook(ctx context.Context, s Service, hasPreStart bool, err
 
 	look := "try the hook's command in a container of its image on the host"
 	if strings.Contains(err.Error(), "pre_start") && strings.Contains(err.Error(), "exited") {
-		look = t.readLogs()
+		look = t.diagnose().readLogs()
 	}
 
 	return deploy.Error{
 		What:   fmt.Sprintf("service %s cannot start: %v", s.Name, err),
-		Remedy: look + "; then revert the commit, or " + t.applyAgain(),
+		Remedy: look + "; then revert the commit, or " + t.state.Plan.ApplyAgain(),
 	}
 }
 
@@ -101,11 +102,11 @@ func (t *turn) preStart(ctx context.Context, config *compose.Config, c docker.Co
 	name := t.name + "-" + service
 
 	for i := range config.Services[c.Service()].PreStart {
-		if err := os.WriteFile(t.path(hookFile), []byte(config.PreStartFile(c.Service(), i, service, c.ID)), 0o600); err != nil {
+		if err := os.WriteFile(t.path(state.HookFile), []byte(config.PreStartFile(c.Service(), i, service, c.ID)), 0o600); err != nil {
 			return err
 		}
 
-		err := t.compose(ctx, "--file", t.path(hookFile),
+		err := t.compose(ctx, "--file", t.path(state.HookFile),
 			"run", "--detach", "--no-deps", "--interactive=false", "--name", name, "--label", docker.HookLabel+"=pre_start", service)
 		if err != nil {
 			hook, _ := t.host.Docker.Container(ctx, name) // compose's last line lacks the cause
@@ -126,8 +127,8 @@ func (t *turn) preStart(ctx context.Context, config *compose.Config, c docker.Co
 }
 
 // hasPostStart reports whether a service has a hook that a mere restart would skip.
-func (p *Project) hasPostStart(s Service) bool {
-	config, err := p.resolved()
+func (p *Project) hasPostStart(s state.Service) bool {
+	config, err := p.paths().Resolved()
 	return err == nil && len(config.Services[s.Name].PostStart) > 0
 }
 
@@ -158,47 +159,48 @@ func (t *turn) clearHooks(ctx context.Context) error {
 // stop runs the pre_stop hooks of containers, and stops them with their own signal and timeout.
 // A hook that fails or hangs does not keep its container, because that may be the broken one.
 // The hooks are those of the last preparation, and not those with which a container was made.
-func (p *Project) stop(ctx context.Context, containers []docker.Container) error {
+func (t *turn) stop(ctx context.Context, containers []docker.Container) error {
 	if len(containers) == 0 {
 		return nil
 	}
 
-	if config, err := p.resolved(); err == nil {
+	if config, err := t.paths().Resolved(); err == nil {
 		for _, c := range lists.Filter(containers, docker.Container.Runs) {
-			if err := p.preStop(ctx, c, config.PreStop(c.Service())); err != nil && ctx.Err() == nil {
-				p.log.Warn("the hook pre_stop has failed", "container", nameOf(c), "error", err)
+			if err := t.preStop(ctx, c, config.PreStop(c.Service())); err != nil && ctx.Err() == nil {
+				t.log.Warn("the hook pre_stop has failed", "container", c.PlainName(), "error", err)
 
-				p.history.Warnings = append(p.history.Warnings, deploy.Error{
-					What:   fmt.Sprintf("the container %s was stopped, although %v", nameOf(c), err),
-					Remedy: "check what the hook has left undone; then commit a correction, or " + p.applyAgain() + " to end this warning",
+				t.history.Warnings = append(t.history.Warnings, deploy.Error{
+					What: fmt.Sprintf("the container %s was stopped, although %v", c.PlainName(), err),
+					Remedy: "check what the hook has left undone; then commit a correction, or " +
+						t.state.Plan.ApplyAgain() + " to end this warning",
 				})
-				_ = p.saveHistory() // a full disk must not keep the container
+				_ = t.saveHistory() // a full disk must not keep the container
 			}
 		}
 	}
-	return p.docker(ctx, append([]string{"stop"}, ids(containers)...)...)
+	return t.docker(ctx, append([]string{"stop"}, docker.IDs(containers)...)...)
 }
 
-func (p *Project) preStop(ctx context.Context, c docker.Container, hooks []compose.Hook) error {
+func (t *turn) preStop(ctx context.Context, c docker.Container, hooks []compose.Hook) error {
 	if len(hooks) == 0 {
 		return nil
 	}
 
-	p.balancer.WaitFor(fmt.Sprintf("the hook pre_stop of %s; `docker kill %[1]s` ends it", nameOf(c)))
-	defer p.balancer.WaitFor("")
+	t.balancer.WaitFor(fmt.Sprintf("the hook pre_stop of %s; `docker kill %[1]s` ends it", c.PlainName()))
+	defer t.balancer.WaitFor("")
 
-	limit := p.host.JobTimeout
-	if broken, _ := p.state.Failure(); broken != "" {
-		limit = p.host.StartTimeout
+	limit := t.host.JobTimeout
+	if broken, _ := t.state.Failure(); broken != "" {
+		limit = t.host.StartTimeout
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, docker.HookError("its hook pre_stop has not ended after "+limit.String()))
 	defer cancel()
 
-	return p.exec(ctx, c, "pre_stop", hooks)
+	return t.exec(ctx, c, "pre_stop", hooks)
 }
 
 // exec runs the hooks of one kind in a container.
-func (p *Project) exec(ctx context.Context, c docker.Container, kind string, hooks []compose.Hook) error {
+func (t *turn) exec(ctx context.Context, c docker.Container, kind string, hooks []compose.Hook) error {
 	literal := strings.NewReplacer("$$", "$").Replace
 
 	for i, hook := range hooks {
@@ -212,11 +214,11 @@ func (p *Project) exec(ctx context.Context, c docker.Container, kind string, hoo
 			}
 		}
 
-		switch code, err := p.host.Docker.Exec(ctx, c.ID, process); {
+		switch code, err := t.host.Docker.Exec(ctx, c.ID, process); {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err != nil:
-			return docker.HookError(fmt.Sprintf("its hook %s[%d] cannot run: %s", kind, i, p.secrets.Hide(err.Error())))
+			return docker.HookError(fmt.Sprintf("its hook %s[%d] cannot run: %s", kind, i, t.secrets.Hide(err.Error())))
 		case code != 0:
 			return docker.HookError(fmt.Sprintf("its hook %s[%d] has exited with code %d", kind, i, code))
 		}

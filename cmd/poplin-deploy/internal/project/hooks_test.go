@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 // recordHooks adds the pre_start hooks that the deployer runs to the events. Their commands are those of Exec.
@@ -78,7 +79,7 @@ func TestUnfinishedPostStartRunsAgain(t *testing.T) {
 			return ctx.Err()
 		})
 
-		f.begin(project, Request{})
+		f.begin(project, state.Request{})
 		f.Deploy(ctx)
 		f.open("shop")
 		f.Deploy(t.Context())
@@ -109,7 +110,7 @@ func TestImagesOfHooksAndMountsArePrepared(t *testing.T) {
 			project := "{app: {image: app, " + field + "}}"
 			s := f.withStore()
 			s.push("app", "app1")
-			f.refuses(project, Request{}, "cannot get the image tool")
+			f.refuses(project, state.Request{}, "cannot get the image tool")
 
 			s.push("tool", "tool1")
 			f.deploy(project, "")
@@ -119,7 +120,7 @@ func TestImagesOfHooksAndMountsArePrepared(t *testing.T) {
 			f.wantEvents()
 			s.wantImages("app1", "tool1")
 
-			f.begin(project, Request{Pull: true})
+			f.begin(project, state.Request{Pull: true})
 			f.Deploy(t.Context())
 			f.wantEvents("stop app1", "start app1")
 		})
@@ -128,8 +129,8 @@ func TestImagesOfHooksAndMountsArePrepared(t *testing.T) {
 
 func TestKeysThatCannotRun(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
-		f.refuses("{app: {image: a, pre_start: [{per_replica: true}]}}", Request{}, "for each replica")
-		f.refuses("{app: {provider: {type: cloud}}}", Request{}, "has a provider")
+		f.refuses("{app: {image: a, pre_start: [{per_replica: true}]}}", state.Request{}, "for each replica")
+		f.refuses("{app: {provider: {type: cloud}}}", state.Request{}, "has a provider")
 
 		f.deploy("{app: {image: a, pull_policy: daily, future: {a: b}}}\njobs: {backup: {image: a}}", "")
 		f.wantWarning("despite `pull_policy: daily`")
@@ -179,7 +180,7 @@ func TestPreStopOfARemovedServiceRuns(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.deploy("{app: {image: app}, old: {image: old, scale: 2, pre_stop: [{command: [flush]}]}}", "")
 
-		_, err := f.prepare("{app: {image: superseded}}", Request{})
+		_, err := f.prepare("{app: {image: superseded}}", state.Request{})
 		f.must(err)
 		f.deploy("{app: {image: app}}", "")
 		f.wantEvents("exec flush", "exec flush", "stop old", "stop old")

@@ -3,6 +3,8 @@ package project
 import (
 	"fmt"
 	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 func TestRegistryDoesNotReplaceAnImageOfTheHost(t *testing.T) {
@@ -24,7 +26,7 @@ func TestRegistryDoesNotReplaceAnImageOfTheHost(t *testing.T) {
 
 			delete(s.remote, s.origin("pulled", "new"))
 			s.push("pulled", "newest")
-			f.begin(project, Request{Pull: true})
+			f.begin(project, state.Request{Pull: true})
 			f.Deploy(t.Context())
 			f.wantEvents("stop new", "start newest")
 		})
@@ -63,7 +65,7 @@ func TestOnlyImagesThatTheDeployerBroughtAreRemoved(t *testing.T) {
 		s.wantImages("crash", "hosts", "removed", "tagged", "v3", "v4")
 
 		s.push("next", "prepared")
-		_, err := f.prepare("{app: {image: next}}", Request{})
+		_, err := f.prepare("{app: {image: next}}", state.Request{})
 		f.must(err)
 		f.open("blog")
 		run("v4", "")
@@ -94,7 +96,7 @@ func TestPruneRepeatsNoJobAndMovesNoTag(t *testing.T) {
 		}
 		s.wantImages("app1", "job-a", "job-b2", "job3")
 
-		f.begin("{gone: {image: gone}}", Request{Pull: true})
+		f.begin("{gone: {image: gone}}", state.Request{Pull: true})
 		f.Deploy(t.Context())
 		f.wantEvents("stop app1", "start job-b2")
 	})
@@ -129,7 +131,7 @@ func TestRevertNeedsNoRegistry(t *testing.T) {
 		f.deploy(fmt.Sprintf(project, 1), "")
 		f.wantWarning("the revert takes the host's copy of app:1")
 
-		f.refuses(fmt.Sprintf(project, 1)+" # no revert", Request{}, "cannot get the image")
-		f.refuses("{app: {image: other, pull_policy: never}}", Request{}, "the host lacks the image other")
+		f.refuses(fmt.Sprintf(project, 1)+" # no revert", state.Request{}, "cannot get the image")
+		f.refuses("{app: {image: other, pull_policy: never}}", state.Request{}, "the host lacks the image other")
 	})
 }

@@ -13,8 +13,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -23,12 +25,12 @@ import (
 
 // loadRecord reads the record. For a project of an earlier release, it makes one from the state and the history.
 func (p *Project) loadRecord() error {
-	if durable.Exists(p.path(recordFile)) {
-		return loadJSON(p.path(recordFile), &p.record)
+	if durable.Exists(p.path(state.RecordFile)) {
+		return state.LoadJSON(p.path(state.RecordFile), &p.record)
 	}
 
 	if plan := p.state.Plan; plan != nil {
-		p.describePlan(plan)
+		describePlan(&p.record, plan)
 		return nil
 	}
 
@@ -48,12 +50,12 @@ func (p *Project) loadRecord() error {
 
 func (p *Project) saveRecord() error {
 	p.record.Version = inventory.RecordVersion
-	return jsonfile.Replace(p.path(recordFile), p.record)
+	return jsonfile.Replace(p.path(state.RecordFile), p.record)
 }
 
-func (p *Project) describePlan(plan *Plan) {
-	p.record.Document = plan.Target.Project.Name
-	p.record.Path = plan.Target.Project.Path
+func describePlan(r *inventory.Record, plan *state.Plan) {
+	r.Document = plan.Target.Project.Name
+	r.Path = plan.Target.Project.Path
 }
 
 // Recall returns what the deployer knows about the data of a project. That is nothing for an unknown one.
@@ -75,7 +77,7 @@ func (h *Host) RecallAll() (all []inventory.Project) {
 func (p *Project) recall() inventory.Project {
 	reason := hold.In(p.host.StateDir).Read(p.name).Reason
 	out := inventory.Project{
-		Name: p.name, Dir: p.dir().Path, Record: p.record, HasRun: durable.Exists(p.path(stateFile)),
+		Name: p.name, Dir: p.dir().Path, Record: p.record, HasRun: durable.Exists(p.path(state.File)),
 		IsActive: p.state.Plan != nil && !p.record.IsStopped,
 	}
 
@@ -85,7 +87,8 @@ func (p *Project) recall() inventory.Project {
 	if p.state.Plan == nil {
 		out.Jobs = lists.Filter(slices.Collect(maps.Keys(p.state.Completed)), func(name string) bool { return p.state.Proven[name] == "" })
 	} else {
-		for _, s := range lists.Filter(p.state.Plan.Services, func(s Service) bool { return s.Kind == Job || p.isCompleted(s) }) {
+		isJob := func(s state.Service) bool { return s.Kind == state.Job || p.state.IsCompleted(s) }
+		for _, s := range lists.Filter(p.state.Plan.Services, isJob) {
 			out.Jobs = append(out.Jobs, s.Name)
 		}
 	}
@@ -103,7 +106,7 @@ func (p *Project) recall() inventory.Project {
 		out.Created = []string{}
 	}
 	for _, key := range definitions {
-		if volume, isVolume := strings.CutPrefix(key, resource{kind: "volume"}.String()); isVolume {
+		if volume, isVolume := strings.CutPrefix(key, state.DefinitionKey("volume", "")); isVolume {
 			out.Created = append(out.Created, volume)
 		}
 	}
@@ -112,9 +115,9 @@ func (p *Project) recall() inventory.Project {
 
 // committedFiles returns inventory.Project.IsCommitted. A committed file that has changed since the last turn wrote the files is data,
 // such as a database that was committed empty.
-func (p *Project) committedFiles(plan *Plan) func(path string) bool {
+func (p *Project) committedFiles(plan *state.Plan) func(path string) bool {
 	dir := inventory.Resolve(p.dir().Path)
-	written := modified(p.path(inventoryFile))
+	written := modified(p.path(state.InventoryFile))
 
 	// A later turn hides an earlier change from the comparison of times.
 	kept := sync.OnceValue(func() []string {
@@ -126,7 +129,7 @@ func (p *Project) committedFiles(plan *Plan) func(path string) bool {
 	})
 
 	return func(path string) bool {
-		name, _ := below(dir, path)
+		name, _ := files.Below(dir, path)
 		entry, isListed := plan.Target.Files[name]
 		if !isListed || (!modified(path).After(written) && !slices.Contains(kept(), name)) {
 			return isListed
@@ -148,12 +151,13 @@ func (p *Project) recordMountsOf(ctx context.Context, containers []docker.Contai
 		return err
 	}
 
-	before := digest(p.record)
-	host := inventory.Host{Containers: lists.Filter(containers, func(c docker.Container) bool { return !p.isForeign(c) }), Volumes: volumes}
+	before := state.Digest(p.record)
+	isAtHome := func(c docker.Container) bool { return !p.paths().IsForeign(c) }
+	host := inventory.Host{Containers: lists.Filter(containers, isAtHome), Volumes: volumes}
 	p.record.Mounts = host.Mounts(own)
 	p.watcher.measured = time.Now()
 
-	if digest(p.record) == before && p.record.Version > 0 {
+	if state.Digest(p.record) == before && p.record.Version > 0 {
 		return nil
 	}
 	return p.saveRecord()
@@ -173,7 +177,7 @@ func (p *Project) watchMounts(ctx context.Context, containers []docker.Container
 
 // Measure brings the result of Copy up to date.
 func (p *Project) Measure(ctx context.Context) {
-	if containers, err := p.host.Docker.Containers(ctx, p.name); err == nil && durable.Exists(p.path(stateFile)) {
+	if containers, err := p.host.Docker.Containers(ctx, p.name); err == nil && durable.Exists(p.path(state.File)) {
 		_ = p.recordMounts(ctx, containers) // the last result stays
 	}
 }
@@ -190,7 +194,7 @@ func (p *Project) Copy() deploy.Copy {
 		c.Use = deploy.Suspended
 	case p.state.Plan != nil:
 		c.Use = deploy.InUse
-	case durable.Exists(p.path(stateFile)):
+	case durable.Exists(p.path(state.File)):
 		c.Use = deploy.Spare
 	}
 	return c
@@ -214,7 +218,7 @@ func (t *turn) recordStart() error {
 	r.Until = time.Time{}
 	r.IsStopped = false
 	r.IsImported = false
-	t.describePlan(t.plan)
+	describePlan(r, t.plan)
 	return t.saveRecord()
 }
 
@@ -223,7 +227,7 @@ func (t *turn) recordEnd(ctx context.Context, hasSucceeded bool) {
 	r := &t.record
 	if hasSucceeded {
 		r.Services = nil
-		for _, s := range lists.Filter(t.plan.Services, func(s Service) bool { return s.Replicas > 0 }) {
+		for _, s := range lists.Filter(t.plan.Services, func(s state.Service) bool { return s.Replicas > 0 }) {
 			r.Services = append(r.Services, s.Name)
 		}
 		r.Mounts = lists.Filter(r.Mounts, func(m inventory.Mount) bool { return slices.Contains(r.Services, m.Service) })

@@ -27,7 +27,7 @@ const (
 )
 
 // lostNamespace returns the key in the compose file of a namespace that a container has lost, and why; or "".
-func (p *Project) lostNamespace(ctx context.Context, c docker.Container) (string, ownerFate) {
+func (h *Host) lostNamespace(ctx context.Context, c docker.Container) (string, ownerFate) {
 	for _, shared := range []struct{ key, mode string }{
 		{"network_mode", c.HostConfig.NetworkMode}, {"ipc", c.HostConfig.IpcMode}, {"pid", c.HostConfig.PidMode},
 	} {
@@ -36,7 +36,7 @@ func (p *Project) lostNamespace(ctx context.Context, c docker.Container) (string
 			continue
 		}
 
-		switch owner, err := p.host.Docker.Container(ctx, name); {
+		switch owner, err := h.Docker.Container(ctx, name); {
 		case errors.Is(err, fs.ErrNotExist):
 			return shared.key, ownerRemoved
 		case err != nil || !c.Runs():
@@ -49,12 +49,22 @@ func (p *Project) lostNamespace(ctx context.Context, c docker.Container) (string
 	return "", ""
 }
 
+// cutOff returns the IDs of the running containers that have lost a namespace.
+func (h *Host) cutOff(ctx context.Context, containers []docker.Container) (ids []string) {
+	for _, c := range lists.Filter(containers, docker.Container.Runs) {
+		if _, fate := h.lostNamespace(ctx, c); fate != "" {
+			ids = append(ids, c.ID)
+		}
+	}
+	return ids
+}
+
 // rejoin repairs the containers that have lost a namespace, and returns the fault of the first that has to wait.
 // Docker saves the ID of the owner, so only a new container, and thus a turn, can join the owner's successor.
 func (p *Project) rejoin(ctx context.Context, containers []docker.Container) (first deploy.Error) {
-	for _, s := range p.servers() {
-		for _, c := range lists.Filter(s.among(containers), func(c docker.Container) bool { return c.Runs() || c.State.Error != "" }) {
-			key, fate := p.lostNamespace(ctx, c)
+	for _, s := range p.state.Servers() {
+		for _, c := range lists.Filter(s.Among(containers), func(c docker.Container) bool { return c.Runs() || c.State.Error != "" }) {
+			key, fate := p.host.lostNamespace(ctx, c)
 
 			switch {
 			case fate == "":
@@ -62,7 +72,7 @@ func (p *Project) rejoin(ctx context.Context, containers []docker.Container) (fi
 			case fate == ownerRemoved, fate == ownerRestarted && p.hasPostStart(s):
 				p.state.Lost = p.state.Broken == ""
 			case fate == ownerRestarted:
-				p.log.Info("restarting, because the container of its "+key+" has restarted", "container", nameOf(c))
+				p.log.Info("restarting, because the container of its "+key+" has restarted", "container", c.PlainName())
 				if p.docker(ctx, "restart", c.ID) == nil {
 					continue
 				}

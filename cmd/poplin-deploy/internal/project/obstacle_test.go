@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 // The obstacle appears after each command of a turn that removes a service, replaces one, and starts one beside its old version.
@@ -34,7 +35,7 @@ func TestObstacleInterruptsATurn(t *testing.T) {
 func (f *fake) deployWithObstacle(commands int, stopsCache bool) (isReached bool) {
 	const unchanged = "cache: {image: cache, restart: always}, "
 	f.deploy("{"+unchanged+"old: {image: old}, db: {image: db}, web: {image: web"+startFirst+"}}", "")
-	f.begin("{"+unchanged+"db: {image: db2}, web: {image: web2"+startFirst+"}}", Request{})
+	f.begin("{"+unchanged+"db: {image: db2}, web: {image: web2"+startFirst+"}}", state.Request{})
 
 	done := 0
 	f.afterCommand = func() {
@@ -73,7 +74,7 @@ func TestObstacleDuringADrainStopsNothing(t *testing.T) {
 			defer cancel()
 
 			if !removes {
-				f.begin(fmt.Sprintf(file, true), Request{})
+				f.begin(fmt.Sprintf(file, true), state.Request{})
 				f.Deploy(ctx)
 			} else if f.Remove(ctx) == nil {
 				t.Error("the removal has succeeded")

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -78,21 +79,10 @@ func closeToOthers(dir string) error {
 	return nil
 }
 
-// mountsDir returns Plan.MountsDir.
-func (p *preparation) mountsDir() bool {
-	isDir := func(path string) bool { return filepath.Clean(path) == p.dir().Path || isSameFile(path, p.dir().Path) }
-	for _, s := range p.services() {
-		if slices.ContainsFunc(p.mountedPaths(s), isDir) {
-			return true
-		}
-	}
-	return false
-}
-
 // closeNewDir closes the project's directory before the first file is written to it, if ProjectsDir does not protect it.
-func (p *Project) closeNewDir(plan *Plan) error {
+func (p *Project) closeNewDir(plan *state.Plan) error {
 	dir := p.dir().Path
-	if durable.Exists(p.path(inventoryFile)) || p.state.Adopted || plan.MountsDir || !isOpen(p.host.ProjectsDir) {
+	if durable.Exists(p.path(state.InventoryFile)) || p.state.Adopted || plan.MountsDir || !isOpen(p.host.ProjectsDir) {
 		return nil
 	}
 
@@ -129,7 +119,7 @@ func (p *Project) closeImportedDir() error {
 
 // openMountedDir undoes closeNewDir once a service mounts the directory itself, because its user may be any.
 // It leaves another mode as it is, such as the one that protects decrypted files.
-func (p *Project) openMountedDir(plan *Plan) error {
+func (p *Project) openMountedDir(plan *state.Plan) error {
 	if !p.record.IsClosed || !plan.MountsDir {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 // addNamesake adds a container that a person runs from another directory, under the name of the project.
@@ -36,7 +37,7 @@ func TestRemovalLeavesWhatOthersOwn(t *testing.T) {
 func TestTurnRetiresOnlyItsOwnContainers(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		f.deploy("{db: {image: db}, old: {image: old}}", "")
-		f.begin("{db: {image: db}}", Request{})
+		f.begin("{db: {image: db}}", state.Request{})
 		f.addNamesake()
 
 		f.Deploy(t.Context())
@@ -56,7 +57,7 @@ func TestAdoptionMovesNoSharedDirectory(t *testing.T) {
 			f.addForeign(dir)
 			share(f, dir)
 
-			f.refuses(withData, Request{Adopt: true}, "may have more than this project")
+			f.refuses(withData, state.Request{Adopt: true}, "may have more than this project")
 			if info, err := os.Lstat(dir); err != nil || !info.IsDir() {
 				t.Errorf("a directory %s was moved", name)
 			}
@@ -70,7 +71,7 @@ func TestAdoptionLeavesNoRunningServiceOut(t *testing.T) {
 		f.addForeign(dir)
 		f.act("start", f.add("backup", "backup", dir))
 
-		f.refuses(withData, Request{Adopt: true}, "no active service backup")
+		f.refuses(withData, state.Request{Adopt: true}, "no active service backup")
 	})
 }
 
@@ -79,7 +80,7 @@ func TestAdoptionNeedsAllComposeFiles(t *testing.T) {
 		f.addForeign(t.TempDir())
 		f.containers[0].Config.Labels[docker.FilesLabel] = "compose.yaml,live.yaml"
 
-		f.refuses(withData, Request{Adopt: true}, "was made from more compose files")
+		f.refuses(withData, state.Request{Adopt: true}, "was made from more compose files")
 	})
 }
 
@@ -89,6 +90,6 @@ func TestNewProjectDoesNotStartBesideItsVolumes(t *testing.T) {
 		f.volumes = []docker.Resource{{Name: "shop_data", Labels: map[string]string{docker.ProjectLabel: "shop"}}}
 
 		f.open("live_shop")
-		f.refuses(withData, Request{}, "would start beside it without its data")
+		f.refuses(withData, state.Request{}, "would start beside it without its data")
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 func TestRefusalsStopNothing(t *testing.T) {
@@ -54,11 +56,11 @@ func TestRefusalsStopNothing(t *testing.T) {
 			{"{web: {image: a}}\nnetworks: {n: {name: proxy, external: true}}", "external network proxy does not exist"},
 			{"{web: {image: a}}\nvolumes: {v: {name: v, driver: nfs}}", "cannot change the volume v"},
 		} {
-			f.refuses(c[0], Request{}, c[1])
+			f.refuses(c[0], state.Request{}, c[1])
 		}
 
 		f.write(filepath.Join(f.dir().Path, "compose.yaml"), "changed by a container")
-		f.refuses("{web: {image: a}}", Request{}, "compose.yaml")
+		f.refuses("{web: {image: a}}", state.Request{}, "compose.yaml")
 	})
 }
 
@@ -81,18 +83,18 @@ func TestAdoption(t *testing.T) {
 		f.addForeign(dir)
 
 		f.open("live_shop")
-		f.refuses(withData, Request{}, "would start beside it without its data")
+		f.refuses(withData, state.Request{}, "would start beside it without its data")
 
 		f.open("shop")
-		f.refuses(withData, Request{}, "already runs from "+dir)
+		f.refuses(withData, state.Request{}, "already runs from "+dir)
 		if f.must(f.Remove(t.Context())); len(f.containers) != 1 {
 			t.Fatal("the removal of a refused Project has removed a container")
 		}
 
-		f.refuses("{db: {image: latest}}", Request{Adopt: true}, "would lose the data")
+		f.refuses("{db: {image: latest}}", state.Request{Adopt: true}, "would lose the data")
 		f.deploy(withData, "")
 		f.wantEvents("start older")
-		if !isSameFile(filepath.Join(dir, "data/rows"), filepath.Join(f.dir().Path, "data/rows")) {
+		if !files.AreSame(filepath.Join(dir, "data/rows"), filepath.Join(f.dir().Path, "data/rows")) {
 			t.Error("the data has not moved")
 		}
 		if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
@@ -108,7 +110,7 @@ func TestAdoptionFromTheCheckoutNeedsItsData(t *testing.T) {
 		f.must(os.Mkdir(f.dir().Path, 0o755))
 
 		for _, name := range []string{".env", "data"} {
-			f.refuses(withData, Request{}, filepath.Join(dir, name))
+			f.refuses(withData, state.Request{}, filepath.Join(dir, name))
 			f.must(os.Rename(filepath.Join(dir, name), filepath.Join(f.dir().Path, name)))
 		}
 		f.deploy(withData, "")
@@ -118,7 +120,7 @@ func TestAdoptionFromTheCheckoutNeedsItsData(t *testing.T) {
 func TestUnreadableStateIsNotReplaced(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		for content, want := range map[string]string{`{"version": 3}`: "has version 3", `{"vers`: "state.json"} {
-			f.write(f.path(stateFile), content)
+			f.write(f.path(state.File), content)
 			if _, err := f.host.Open("shop", f); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v", content, err)
 			}
@@ -130,14 +132,14 @@ func TestCompatibleState(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		fixture, err := os.ReadFile("testdata/state-1.json")
 		f.must(err)
-		f.write(f.path(stateFile), string(fixture))
+		f.write(f.path(state.File), string(fixture))
 
 		f.open("shop")
 		f.must(f.save())
 
 		var want, got map[string]any
-		f.must(errors.Join(json.Unmarshal(fixture, &want), readJSON(f.path(stateFile), &got)))
-		want["version"] = float64(stateVersion)
+		f.must(errors.Join(json.Unmarshal(fixture, &want), readJSON(f.path(state.File), &got)))
+		want["version"] = float64(state.FileVersion)
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
@@ -172,7 +174,7 @@ func TestAdoptionKeepsTheValuesOfVariables(t *testing.T) {
 			"image: latest, environment: {PASSWORD: null}":                  "PASSWORD",
 			"image: latest, ports: [{host_ip: 0.0.0.0, published: '5432'}]": "BIND",
 		} {
-			f.refuses(fmt.Sprintf(project, fields), Request{Adopt: true}, "would get the defaults of "+want)
+			f.refuses(fmt.Sprintf(project, fields), state.Request{Adopt: true}, "would get the defaults of "+want)
 		}
 
 		f.write(filepath.Join(f.dir().Path, ".env"), "TAG=edge")
@@ -186,14 +188,14 @@ func TestChangedNetworkDetachesNoVolumeOfAReplica(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.networks = append(f.networks, docker.Resource{ID: "n", Name: "default", Labels: map[string]string{docker.ProjectLabel: "shop"}})
 		f.deploy(fmt.Sprintf(project, false), "")
-		f.refuses(fmt.Sprintf(project, true), Request{}, "would lose their anonymous volumes")
+		f.refuses(fmt.Sprintf(project, true), state.Request{}, "would lose their anonymous volumes")
 	})
 }
 
 func TestComposeFileVariableIsNotIgnored(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.write(filepath.Join(f.dir().Path, ".env"), "COMPOSE_FILE=compose.yaml:live.yaml")
-		f.refuses(withData, Request{}, "sets COMPOSE_FILE")
+		f.refuses(withData, state.Request{}, "sets COMPOSE_FILE")
 
 		f.write(filepath.Join(f.dir().Path, ".env"), "COMPOSE_FILE=./compose.yaml")
 		f.deploy(withData, "")

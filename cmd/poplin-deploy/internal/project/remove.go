@@ -10,13 +10,14 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Remove removes the containers that the deployer has made, and the project's networks. Files, volumes and images stay.
 func (p *Project) Remove(ctx context.Context) error {
-	p.host.forget(p.name)
+	p.host.reserved.Forget(p.name)
 
 	if p.state.Plan != nil {
 		t := &turn{Project: p, plan: p.state.Plan}
@@ -24,7 +25,7 @@ func (p *Project) Remove(ctx context.Context) error {
 			return fmt.Errorf("cannot remove the project: %w", err)
 		}
 
-		p.state.Outcome = Outcome{}
+		p.state.Outcome = state.Outcome{}
 		p.state.Drain = nil
 		p.record.IsStopped = false
 		p.record.Policies = nil
@@ -38,13 +39,13 @@ func (p *Project) Remove(ctx context.Context) error {
 		}
 	}
 
-	if !durable.Exists(p.path(stateFile)) {
-		_ = os.Remove(p.path(historyFile))
-		_ = os.Remove(p.path(recordFile))
+	if !durable.Exists(p.path(state.File)) {
+		_ = os.Remove(p.path(state.HistoryFile))
+		_ = os.Remove(p.path(state.RecordFile))
 		p.record = inventory.Record{}
 	}
 
-	err := os.RemoveAll(p.path(privateDir))
+	err := os.RemoveAll(p.path(state.PrivateDir))
 	_ = os.Remove(p.path("")) // it is empty if the project never had a turn
 	return err
 }
@@ -56,10 +57,10 @@ func (t *turn) removeAll(ctx context.Context) error {
 	}
 
 	// A person may have recreated containers in the project's directory.
-	containers = lists.Filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
+	containers = lists.Filter(containers, func(c docker.Container) bool { return !t.paths().IsForeign(c) })
 
 	// If the removal is interrupted and reverted, the project needs a turn.
-	t.recordVolumes(containers)
+	t.state.RecordVolumes(containers)
 	_ = t.recordMounts(ctx, containers) // the state is saved next, and reports a full disk
 	t.state.Removing = true
 	if err := t.save(); err != nil {
@@ -85,6 +86,32 @@ func (t *turn) removeAll(ctx context.Context) error {
 	return err
 }
 
+// removeStaleNetworks removes networks with their containers. Compose creates the new ones.
+func (t *turn) removeStaleNetworks(ctx context.Context) error {
+	networks, err := t.host.Docker.Networks(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, n := range lists.Filter(networks, func(n docker.Resource) bool { return slices.Contains(t.plan.StaleNetworks, n.ID) }) {
+		containers, err := t.containers(ctx)
+		if err != nil {
+			return err
+		}
+
+		if err := t.drain(ctx, t.pods(containers)); err != nil {
+			return err
+		}
+		if err := t.removeInOrder(ctx, lists.Filter(containers, func(c docker.Container) bool { return c.IsOn(n.Name) })); err != nil {
+			return err
+		}
+		if err := t.docker(ctx, "network", "rm", n.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // removeInOrder removes each container before those that it depends on.
 func (t *turn) removeInOrder(ctx context.Context, containers []docker.Container) error {
 	return t.inReverseOrder(ctx, containers, t.removeUnlessObstructed)
@@ -95,7 +122,7 @@ func (t *turn) inReverseOrder(
 	ctx context.Context, containers []docker.Container, do func(context.Context, []docker.Container) error,
 ) error {
 	for _, s := range slices.Backward(t.plan.Services) {
-		if err := do(ctx, s.among(containers)); err != nil {
+		if err := do(ctx, s.Among(containers)); err != nil {
 			return err
 		}
 		containers = lists.Filter(containers, func(c docker.Container) bool { return c.Service() != s.Name })

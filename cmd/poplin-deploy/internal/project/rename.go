@@ -5,11 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/places"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/checks"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -22,7 +23,7 @@ type Former struct {
 
 // CheckRename refuses a target that is a former project under a new name, and would start without its data.
 // It runs before that project is removed, so it does not check what the removal frees, such as ports.
-func (p *Project) CheckRename(ctx context.Context, t *Target, formers []Former, copyTo func(dir string) error) error {
+func (p *Project) CheckRename(ctx context.Context, t *state.Target, formers []Former, copyTo func(dir string) error) error {
 	var disk inventory.Host
 	var errContainers, errVolumes error
 	disk.Containers, errContainers = p.host.Docker.Containers(ctx, "")
@@ -31,7 +32,7 @@ func (p *Project) CheckRename(ctx context.Context, t *Target, formers []Former, 
 		return deploy.Error{What: err.Error(), Remedy: "install and start Docker"}
 	}
 
-	var c dataChange
+	var heir *checks.DataChange
 	var lost []inventory.Mount
 	var names places.List
 
@@ -44,19 +45,22 @@ func (p *Project) CheckRename(ctx context.Context, t *Target, formers []Former, 
 			continue
 		}
 
-		if c.preparation == nil {
-			if c, err = p.readHeir(ctx, t, former.Name, copyTo); err != nil {
+		if heir == nil {
+			if heir, err = p.readHeir(ctx, t, former.Name, copyTo); err != nil {
 				return err
 			}
 		}
 
-		lacking, err := c.inherit(owner, former.IsRenamed)
-		if err != nil {
-			return err
-		}
-		if len(lacking) > 0 {
+		switch inherited, lacking := heir.Inherit(owner, former.IsRenamed); {
+		case len(lacking) > 0:
 			lost = append(lost, lacking...)
 			names = append(names, places.Project.Named(former.Name))
+		case len(inherited) > 0:
+			// The places are recorded now, because the first turn may be long from now.
+			p.record.Mounts = lists.AppendNew(p.record.Mounts, inherited...)
+			if err := p.saveRecord(); err != nil {
+				return err
+			}
 		}
 	}
 
@@ -71,43 +75,19 @@ func (p *Project) CheckRename(ctx context.Context, t *Target, formers []Former, 
 }
 
 // readHeir returns the mounts of a target, without those that its images declare.
-func (p *Project) readHeir(ctx context.Context, t *Target, former string, copyTo func(dir string) error) (dataChange, error) {
-	prep, err := p.read(ctx, t, Request{}, copyTo)
+func (p *Project) readHeir(
+	ctx context.Context, t *state.Target, former string, copyTo func(dir string) error,
+) (*checks.DataChange, error) {
+	in, err := p.readVersion(ctx, t, state.Request{}, copyTo)
 	if err != nil {
 		failure := Explain(err)
 		failure.Remedy = fmt.Sprintf("if this is %s under a new name, set spec.composeName to %[1]s. Otherwise %s", former, failure.Remedy)
-		return dataChange{}, errors.Join(failure, err)
-	}
-	return prep.newDataChange(ctx, nil)
-}
-
-// inherit returns the mounts of a former project whose data this one would lack. If there are none, it records the places that it
-// takes over, because its first turn may be long from now.
-func (c *dataChange) inherit(owner inventory.Project, isRenamed bool) (lacking []inventory.Mount, err error) {
-	mounts := lists.Filter(c.disk.Mounts(owner), func(m inventory.Mount) bool { return m.HasData() && !owner.IsJobsOwn(m) })
-
-	// The images are not here yet, so only the former containers tell of the volumes that they declare.
-	isRenamed = isRenamed || c.layout.IsRenameOf(c.disk.Layout(owner)) || slices.ContainsFunc(mounts, func(m inventory.Mount) bool {
-		return m.Place.Kind() == places.Anonymous && slices.Contains(c.layout.Services, m.Service)
-	})
-
-	var inherited []inventory.Mount
-	for _, old := range mounts {
-		heir := lists.First(c.next, func(next inventory.Mount) bool {
-			return next.Includes(old.Mount) || (next.Target == old.Target && c.wasBrought(owner, old, next))
-		})
-
-		if heir.Place != "" {
-			heir.Content = inventory.Filled
-			inherited = append(inherited, heir)
-		} else if isRenamed && !c.spec.LeaveBehind.Has(old.Place) {
-			lacking = append(lacking, old)
-		}
+		return nil, errors.Join(failure, err)
 	}
 
-	if len(lacking) > 0 || len(inherited) == 0 {
-		return lacking, nil
+	seen, err := p.host.observe(ctx)
+	if err != nil {
+		return nil, err
 	}
-	c.record.Mounts = lists.AppendNew(c.record.Mounts, inherited...)
-	return nil, c.saveRecord()
+	return checks.NewDataChange(in.Version, nil, &p.state, seen, p.host.RecallAll()), nil
 }

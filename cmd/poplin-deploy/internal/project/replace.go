@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // startWave gives services their new containers.
-func (t *turn) startWave(ctx context.Context, wave []Service) error {
+func (t *turn) startWave(ctx context.Context, wave []state.Service) error {
 	// A renamed service must give up its data and ports first. But a failed job should stop nothing.
-	if slices.ContainsFunc(wave, func(s Service) bool { return s.Kind != Job }) {
+	if slices.ContainsFunc(wave, func(s state.Service) bool { return s.Kind != state.Job }) {
 		if err := t.retireOrphans(ctx); err != nil {
 			return err
 		}
@@ -48,18 +49,18 @@ func (t *turn) startWave(ctx context.Context, wave []Service) error {
 
 // batch is a service with new containers that have not started.
 type batch struct {
-	Service
+	state.Service
 	scale int // the number of all its containers; 0 if none is new
 }
 
 // create makes the missing containers of a service: in place of the old ones, or beside them for start-first.
-func (t *turn) create(ctx context.Context, s Service) (batch, error) {
+func (t *turn) create(ctx context.Context, s state.Service) (batch, error) {
 	containers, err := t.containers(ctx)
 	if err != nil {
 		return batch{}, err
 	}
 
-	own := s.among(containers)
+	own := s.Among(containers)
 	missing := s.Replicas - len(t.current(s, containers))
 	if missing <= 0 {
 		return batch{}, nil
@@ -71,8 +72,8 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 	t.log.Info("creating", "service", s.Name)
 
 	// An interrupted compose leaves a container whose name is in the way of the next attempt.
-	isBeside := s.StartFirst && slices.ContainsFunc(own, works)
-	useless := lists.Filter(own, func(c docker.Container) bool { return c.State.Status == docker.Created || (isBeside && !works(c)) })
+	isBeside := s.StartFirst && slices.ContainsFunc(own, docker.Container.Works)
+	useless := lists.Filter(own, func(c docker.Container) bool { return c.State.Status == docker.Created || (isBeside && !c.Works()) })
 	if err := t.remove(ctx, useless); err != nil {
 		return batch{}, err
 	}
@@ -83,7 +84,7 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 	}
 
 	// Any pod of the project may need the service for its requests.
-	if s.Kind != Job && slices.ContainsFunc(own, docker.Container.Runs) {
+	if s.Kind != state.Job && slices.ContainsFunc(own, docker.Container.Runs) {
 		if err := t.drain(ctx, t.pods(containers)); err != nil {
 			return batch{}, err
 		}
@@ -112,11 +113,11 @@ func (t *turn) start(ctx context.Context, b batch) error {
 	}
 
 	network := t.plan.Target.Network
-	for _, c := range lists.Filter(containers, func(c docker.Container) bool { return b.Pod && b.matches(c) }) {
+	for _, c := range lists.Filter(containers, func(c docker.Container) bool { return b.Pod && b.Matches(c) }) {
 		// The other services of the project may not be ready yet.
 		t.drained = append(t.drained, c.ID)
 
-		if !isOn(c, network) {
+		if !c.IsOn(network) {
 			if err := t.docker(ctx, "network", "connect", network, c.ID); err != nil {
 				return err
 			}
@@ -135,12 +136,12 @@ func (t *turn) up(ctx context.Context, b batch, options ...string) error {
 func (t *turn) compose(ctx context.Context, args ...string) error {
 	return t.docker(ctx, append([]string{
 		"compose", "--project-name", t.name, "--project-directory", filepath.Join(t.dir().Path, t.plan.Base),
-		"--env-file", t.path(dotEnvFile), "--file", t.path(resolvedFile), "--file", t.path(volumesFile),
+		"--env-file", t.path(state.DotEnvFile), "--file", t.path(state.ResolvedFile), "--file", t.path(state.VolumesFile),
 	}, args...)...)
 }
 
 // retireOld removes the containers that services have beside their new ones.
-func (t *turn) retireOld(ctx context.Context, services []Service) error {
+func (t *turn) retireOld(ctx context.Context, services []state.Service) error {
 	containers, err := t.containers(ctx)
 	if err != nil {
 		return err
@@ -148,8 +149,8 @@ func (t *turn) retireOld(ctx context.Context, services []Service) error {
 
 	var old []docker.Container
 	for _, s := range services {
-		if current := ids(t.current(s, containers)); len(current) >= s.Replicas {
-			old = append(old, lists.Filter(s.among(containers), func(c docker.Container) bool {
+		if current := docker.IDs(t.current(s, containers)); len(current) >= s.Replicas {
+			old = append(old, lists.Filter(s.Among(containers), func(c docker.Container) bool {
 				return !slices.Contains(current[:s.Replicas], c.ID)
 			})...)
 		}
@@ -158,7 +159,7 @@ func (t *turn) retireOld(ctx context.Context, services []Service) error {
 	// The pods that are still to be replaced may know only the old addresses.
 	if !t.hasStartedAll && slices.ContainsFunc(old, docker.Container.Runs) {
 		isOutdated := func(c docker.Container) bool {
-			return !slices.ContainsFunc(t.plan.Services, func(s Service) bool { return s.matches(c) })
+			return !slices.ContainsFunc(t.plan.Services, func(s state.Service) bool { return s.Matches(c) })
 		}
 		if err := t.drain(ctx, lists.Filter(t.pods(containers), isOutdated)); err != nil {
 			return err
@@ -175,8 +176,8 @@ func (t *turn) retireOrphans(ctx context.Context) error {
 	}
 
 	return t.retire(ctx, lists.Filter(containers, func(c docker.Container) bool {
-		return isOurs(c) && !slices.ContainsFunc(t.plan.Services, func(s Service) bool {
-			return s.matches(c) || (s.Name == c.Service() && !(t.isCompleted(s) && c.Runs()))
+		return c.IsOurs() && !slices.ContainsFunc(t.plan.Services, func(s state.Service) bool {
+			return s.Matches(c) || (s.Name == c.Service() && !(t.state.IsCompleted(s) && c.Runs()))
 		})
 	}))
 }
@@ -199,19 +200,19 @@ func (t *turn) removeUnlessObstructed(ctx context.Context, containers []docker.C
 }
 
 // remove stops containers, and removes them without their volumes.
-func (p *Project) remove(ctx context.Context, containers []docker.Container) error {
+func (t *turn) remove(ctx context.Context, containers []docker.Container) error {
 	if len(containers) == 0 {
 		return nil
 	}
 
-	if err := p.stop(ctx, containers); err != nil {
+	if err := t.stop(ctx, containers); err != nil {
 		return err
 	}
-	return p.docker(ctx, append([]string{"rm"}, ids(containers)...)...)
+	return t.docker(ctx, append([]string{"rm"}, docker.IDs(containers)...)...)
 }
 
 func (t *turn) pods(containers []docker.Container) []docker.Container {
-	return lists.Filter(containers, func(c docker.Container) bool { return isOn(c, t.plan.Target.Network) })
+	return lists.Filter(containers, func(c docker.Container) bool { return c.IsOn(t.plan.Target.Network) })
 }
 
 // drain returns when containers may stop. The daemon limits the time.
@@ -220,7 +221,7 @@ func (t *turn) drain(ctx context.Context, containers []docker.Container) error {
 		return nil
 	}
 
-	t.drained = append(t.drained, ids(containers)...)
+	t.drained = append(t.drained, docker.IDs(containers)...)
 	t.balancer.Drain(t.drained)
 
 	for {

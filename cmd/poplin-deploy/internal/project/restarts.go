@@ -27,7 +27,7 @@ func (p *Project) containers(ctx context.Context) ([]docker.Container, error) {
 
 	runs := map[string]lastRun{}
 	for i, c := range all {
-		if isOn(c, p.state.Plan.Target.Network) || len(c.HostConfig.PortBindings) > 0 {
+		if c.IsOn(p.state.Plan.Target.Network) || len(c.HostConfig.PortBindings) > 0 {
 			continue
 		}
 

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 func withSettings(image string) string { return "{app: {image: " + image + withSource + "}}" }
@@ -33,14 +35,14 @@ func TestFilesOfAFailedVersionDoNotBlockItsRevert(t *testing.T) {
 			}
 
 			f.committed = map[string]string{"settings": "3"}
-			f.refuses(withSettings("good"), Request{}, "was changed both")
+			f.refuses(withSettings("good"), state.Request{}, "was changed both")
 
 			f.committed = good
 			f.deploy(withSettings("good"), "")
 			f.wantFile(filepath.Join(f.dir().Path, "added"), "converted")
 
 			for name := range good {
-				copies, _ := filepath.Glob(f.path(replacedDir + "/*/" + name))
+				copies, _ := filepath.Glob(f.path(state.ReplacedDir + "/*/" + name))
 				if len(copies) != 1 {
 					t.Fatalf("copies of %s: %q", name, copies)
 				}
@@ -51,7 +53,7 @@ func TestFilesOfAFailedVersionDoNotBlockItsRevert(t *testing.T) {
 			}
 
 			f.must(f.Remove(t.Context()))
-			if copies, _ := filepath.Glob(f.path(replacedDir + "/*/*")); len(copies) != len(good) {
+			if copies, _ := filepath.Glob(f.path(state.ReplacedDir + "/*/*")); len(copies) != len(good) {
 				t.Errorf("copies after the removal: %q", copies)
 			}
 		})
@@ -69,10 +71,10 @@ func TestOnlyTheTurnOfARevertReplacesAChangedFile(t *testing.T) {
 		f.committed["settings"] = "1"
 		f.write(settings, "a password from before the failed commit")
 		f.must(os.Chtimes(settings, time.Time{}, time.Unix(1, 0)))
-		f.refuses(withSettings("good"), Request{}, "was changed both")
+		f.refuses(withSettings("good"), state.Request{}, "was changed both")
 
 		f.write(settings, "converted")
-		_, err := f.prepare(withSettings("good"), Request{})
+		_, err := f.prepare(withSettings("good"), state.Request{})
 		f.must(err)
 
 		f.committed["settings"] = "2"
@@ -83,6 +85,29 @@ func TestOnlyTheTurnOfARevertReplacesAChangedFile(t *testing.T) {
 		f.deploy(withSettings("crash"), "service app has exited with code 3")
 		if remedy := f.Outcome().Error.Remedy; !strings.Contains(remedy, settings+" was changed on this host") {
 			f.t.Errorf("remedy: %s", remedy)
+		}
+	})
+}
+
+func TestRefusedRevertChangesNoFile(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		settings := filepath.Join(f.dir().Path, "settings")
+		f.committed = map[string]string{"settings": "1"}
+		f.deploy(withSettings("good"), "")
+		f.committed["settings"] = "2"
+		f.deploy(withSettings("crash"), "service app has exited with code 3")
+
+		f.committed["settings"] = "1"
+		f.write(settings, "converted")
+		target, copyTo := f.commit(withSettings("good"))
+		target.Project.Jobs = []string{"typo"}
+		if _, err := f.Prepare(t.Context(), target, state.Request{}, copyTo); err == nil || !strings.Contains(err.Error(), "service typo") {
+			t.Fatalf("got %v", err)
+		}
+
+		f.wantFile(settings, "converted")
+		if copies, _ := filepath.Glob(f.path(state.ReplacedDir + "/*/*")); len(copies) > 0 || len(f.dir().Replaceable) > 0 {
+			t.Errorf("copies %q, replaceable %q", copies, f.dir().Replaceable)
 		}
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 func TestUndeliveredPasswordsStopNothing(t *testing.T) {
@@ -33,7 +35,7 @@ func TestUndeliveredPasswordsStopNothing(t *testing.T) {
 				f.deploy(plain, "")
 				f.commitEncrypted(c.file, c.fixture)
 				f.decrypts = c.decrypts
-				f.refuses(c.project, Request{}, c.want)
+				f.refuses(c.project, state.Request{}, c.want)
 			})
 		})
 	}
@@ -49,7 +51,7 @@ func TestEncryptedCopyOnTheHostIsRefused(t *testing.T) {
 			content, err := os.ReadFile(fixtures + fixture)
 			f.must(err)
 			f.write(filepath.Join(f.dir().Path, name), string(content))
-			f.refuses(project, Request{}, name+" is still encrypted")
+			f.refuses(project, state.Request{}, name+" is still encrypted")
 		})
 	}
 }
@@ -60,17 +62,17 @@ func TestProjectWaitsForItsHostFiles(t *testing.T) {
 		dotEnv := filepath.Join(f.dir().Path, ".env")
 		f.passwords.HostFiles = []string{".env", "keys/a"}
 
-		_, err := f.prepare(project, Request{})
+		_, err := f.prepare(project, state.Request{})
 		if e := Explain(err); !strings.Contains(e.What, "lacks .env, keys/a") || !strings.Contains(e.Remedy, dotEnv+"' <.env") {
 			t.Errorf("got %+v", e)
 		}
 
 		f.write(dotEnv, "")
 		f.must(os.MkdirAll(filepath.Join(f.dir().Path, "keys/a"), 0o755))
-		f.refuses(project, Request{}, "lacks .env, keys/a")
+		f.refuses(project, state.Request{}, "lacks .env, keys/a")
 
 		f.write(dotEnv, firstEnv)
-		f.refuses(project, Request{}, "lacks keys/a")
+		f.refuses(project, state.Request{}, "lacks keys/a")
 
 		f.commitEncrypted("keys/a.sops", "first.sops.pem")
 		f.deploy(project, "")
@@ -106,6 +108,6 @@ func TestDeployedVersionWithEncryptedFilesStillRuns(t *testing.T) {
 			t.Errorf("got %v", warnings)
 		}
 
-		f.refuses("{db: {image: newer}}", Request{}, "does not decrypt")
+		f.refuses("{db: {image: newer}}", state.Request{}, "does not decrypt")
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -76,8 +78,8 @@ func TestChangedPasswordReplacesOnlyItsServices(t *testing.T) {
 
 		// After a restart, the agent has only the target of the last turn.
 		f.open("shop")
-		f.must(os.RemoveAll(f.path(decryptedDir)))
-		plan, err := f.Prepare(t.Context(), f.Outcome().Plan.Target, Request{}, nil)
+		f.must(os.RemoveAll(f.path(state.DecryptedDir)))
+		plan, err := f.Prepare(t.Context(), f.Outcome().Plan.Target, state.Request{}, nil)
 		f.must(err)
 		if !reflect.DeepEqual(plan.Target, f.Outcome().Plan.Target) || len(f.Watch(t.Context()).Warnings) > 0 {
 			t.Errorf("got %+v, and %v", plan.Target, f.Watch(t.Context()).Warnings)
@@ -108,7 +110,7 @@ func TestDigestsTellNothingOfPasswords(t *testing.T) {
 
 			target := f.Outcome().Plan.Target
 			targets = append(targets, target.Digest(), f.target.Digest())
-			labels = append(labels, f.containers[0].Config.Labels[digestLabel])
+			labels = append(labels, f.containers[0].Config.Labels[deploy.DigestLabel])
 		})
 	}
 
@@ -129,12 +131,13 @@ func TestBadEncryptedFilesStopNothing(t *testing.T) {
 			"shop/.env is encrypted, but": {".env", "first.sops.env"},
 		} {
 			f.commitEncrypted(pairs...)
-			f.refuses(withoutMounts, Request{}, want)
+			f.refuses(withoutMounts, state.Request{}, want)
 		}
 
 		f.commitEncrypted(".sops.env", "first.sops.env")
-		f.refuses("{db: {image: db, volumes: [{type: bind, source: ./.sops.env, target: /e}]}}", Request{}, "only in its decrypted form")
-		f.refuses("{db: {image: typo}}", Request{}, "denied for ***")
+		f.refuses("{db: {image: db, volumes: [{type: bind, source: ./.sops.env, target: /e}]}}", state.Request{},
+			"only in its decrypted form")
+		f.refuses("{db: {image: typo}}", state.Request{}, "denied for ***")
 		f.wantMode(".env", firstEnv, 0o600)
 	})
 }
@@ -146,7 +149,7 @@ func TestEnvFileOfTheHostIsTakenOverOnlyWithTheSameValues(t *testing.T) {
 		f.deploy("{db: {image: db}}", "")
 
 		f.commitEncrypted(".sops.env", "second.sops.env")
-		f.refuses("{db: {image: db}}", Request{}, "was written on this host, and differs")
+		f.refuses("{db: {image: db}}", state.Request{}, "was written on this host, and differs")
 
 		f.commitEncrypted(".sops.env", "first.sops.env")
 		f.deploy("{db: {image: db}}", "")
@@ -156,7 +159,7 @@ func TestEnvFileOfTheHostIsTakenOverOnlyWithTheSameValues(t *testing.T) {
 		f.write(path, firstEnv+"MORE=1\n")
 		f.deploy("{db: {image: db}}", "")
 		f.commitEncrypted(".sops.env", "second.sops.env")
-		f.refuses("{db: {image: db}}", Request{}, "was written on this host, and differs")
+		f.refuses("{db: {image: db}}", state.Request{}, "was written on this host, and differs")
 		f.wantMode(".env", firstEnv+"MORE=1\n", 0o600)
 	})
 }
@@ -199,7 +202,7 @@ func TestRemediesLeadToTheEncryptedFile(t *testing.T) {
 		f.commitEncrypted(".sops.env", "first.sops.env")
 		f.configStderr = `The \"OTHER\" variable is not set. Defaulting to a blank string.`
 
-		_, err := f.prepare("{db: {image: db, hostname: $OTHER}}", Request{})
+		_, err := f.prepare("{db: {image: db, hostname: $OTHER}}", state.Request{})
 		if remedy := Explain(err).Remedy; !strings.Contains(remedy, "add OTHER=VALUE with `sops edit shop/.sops.env`, and push") {
 			t.Errorf("got %v: %s", err, remedy)
 		}
@@ -210,8 +213,8 @@ func TestFailedTakeoverLosesNoEnvFile(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		f.write(filepath.Join(f.dir().Path, ".env"), firstEnv+"\n")
 		f.commitEncrypted(".sops.env", "first.sops.env")
-		plan, err := f.prepare(withoutMounts, Request{})
-		f.must(errors.Join(err, os.RemoveAll(f.path(decryptedDir))))
+		plan, err := f.prepare(withoutMounts, state.Request{})
+		f.must(errors.Join(err, os.RemoveAll(f.path(state.DecryptedDir))))
 		if f.Begin(t.Context(), plan) == nil {
 			t.Fatal("the update has not failed")
 		}
@@ -301,7 +304,7 @@ func TestBuildsSeeOnlyDecryptedEnvFiles(t *testing.T) {
 		const project = "{app: {build: {context: ./, dockerfile: Dockerfile}}}"
 		var context, keys []string
 		f.afterCommand = func() {
-			if names, _ := fs.Glob(os.DirFS(f.workDir()), "*"); len(names) > 0 {
+			if names, _ := fs.Glob(os.DirFS(f.paths().WorkDir()), "*"); len(names) > 0 {
 				context = names
 			}
 		}
@@ -310,9 +313,9 @@ func TestBuildsSeeOnlyDecryptedEnvFiles(t *testing.T) {
 			f.commitEncrypted(".sops.env", pair[0], "key.sops.pem", pair[1])
 			f.committed["Dockerfile"] = "FROM scratch"
 
-			plan, err := f.prepare(project, Request{})
+			plan, err := f.prepare(project, state.Request{})
 			f.must(err)
-			keys = append(keys, digest(plan.Images))
+			keys = append(keys, state.Digest(plan.Images))
 		}
 
 		if !slices.Equal(context, []string{".env", "Dockerfile", "compose.yaml"}) || keys[0] != keys[1] {
@@ -325,13 +328,13 @@ func TestStateOfADecryptingProject(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		fixture, err := os.ReadFile("testdata/state-2.json")
 		f.must(err)
-		f.write(f.path(stateFile), string(fixture))
+		f.write(f.path(state.File), string(fixture))
 
 		f.open("shop")
 		f.must(f.save())
 
 		var want, got map[string]any
-		f.must(errors.Join(json.Unmarshal(fixture, &want), readJSON(f.path(stateFile), &got)))
+		f.must(errors.Join(json.Unmarshal(fixture, &want), readJSON(f.path(state.File), &got)))
 		if !reflect.DeepEqual(got, want) || got["version"] != 2.0 {
 			t.Errorf("got %v, want %v", got, want)
 		}

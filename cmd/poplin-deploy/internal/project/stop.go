@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -20,7 +21,7 @@ func (p *Project) Stop(ctx context.Context) error {
 		return p.Remove(ctx) // only what a preparation has left
 	}
 
-	p.host.forget(p.name)
+	p.host.reserved.Forget(p.name)
 	t := &turn{Project: p, plan: p.state.Plan}
 	if err := t.stopAll(ctx); err != nil {
 		return fmt.Errorf("cannot stop the project: %w", err)
@@ -36,7 +37,7 @@ func (t *turn) stopAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	containers = lists.Filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
+	containers = lists.Filter(containers, func(c docker.Container) bool { return !t.paths().IsForeign(c) })
 
 	if t.record.Policies == nil {
 		t.record.Policies = map[string]string{}
@@ -51,26 +52,27 @@ func (t *turn) stopAll(ctx context.Context) error {
 	asItWas := t.recall()
 	t.record.IsStopped = true
 	t.record.Until = cmp.Or(t.record.Until, time.Now().UTC())
-	t.recordVolumes(containers)
-	t.state.Outcome = Outcome{Plan: t.plan}
+	t.state.RecordVolumes(containers)
+	t.state.Outcome = state.Outcome{Plan: t.plan}
 	t.state.Drain = nil
 	if err := cmp.Or(t.saveRecord(), t.save()); err != nil {
 		return err
 	}
 
 	if len(restarting) > 0 {
-		if err := t.docker(ctx, append([]string{"update", "--restart=no"}, ids(restarting)...)...); err != nil {
+		if err := t.docker(ctx, append([]string{"update", "--restart=no"}, docker.IDs(restarting)...)...); err != nil {
 			return err
 		}
 	}
 
 	running := lists.Filter(containers, func(c docker.Container) bool { return !c.HasEnded() })
-	err = runSteps(
-		func() error { return t.drain(ctx, t.pods(running)) },
-		func() error { return t.clearHooks(ctx) },
-		func() error { return t.inReverseOrder(ctx, running, t.stop) },
-	)
-	if err != nil {
+	if err := t.drain(ctx, t.pods(running)); err != nil {
+		return err
+	}
+	if err := t.clearHooks(ctx); err != nil {
+		return err
+	}
+	if err := t.inReverseOrder(ctx, running, t.stop); err != nil {
 		return err
 	}
 	if len(running) > 0 {
@@ -82,17 +84,17 @@ func (t *turn) stopAll(ctx context.Context) error {
 }
 
 // canResume reports whether a command has stopped all containers of a service, and they can run again as they are.
-func (t *turn) canResume(ctx context.Context, s Service, containers []docker.Container) bool {
-	own := s.among(containers)
-	isKept := func(c docker.Container) bool { return t.record.Policies[c.ID] != "" && s.matches(c) }
-	if s.Kind == Job || len(own) != s.Replicas || len(lists.Filter(own, isKept)) < len(own) {
+func (t *turn) canResume(ctx context.Context, s state.Service, containers []docker.Container) bool {
+	own := s.Among(containers)
+	isKept := func(c docker.Container) bool { return t.record.Policies[c.ID] != "" && s.Matches(c) }
+	if s.Kind == state.Job || len(own) != s.Replicas || len(lists.Filter(own, isKept)) < len(own) {
 		return false
 	}
 
 	networks, err := t.host.Docker.Networks(ctx)
 	return err == nil && !slices.ContainsFunc(own, func(c docker.Container) bool {
-		_, fate := t.lostNamespace(ctx, c)
-		return fate == ownerRemoved || lacksNetwork(c, networks) || slices.Contains(t.plan.Stale, c.ID) || (c.Runs() && !works(c))
+		_, fate := t.host.lostNamespace(ctx, c)
+		return fate == ownerRemoved || lacksNetwork(c, networks) || slices.Contains(t.plan.Stale, c.ID) || (c.Runs() && !c.Works())
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -20,9 +22,9 @@ import (
 // turn is one run of Deploy.
 type turn struct {
 	*Project
-	plan *Plan
+	plan *state.Plan
 
-	started []Service            // so far
+	started []state.Service      // so far
 	began   time.Time            // when the last of them was started
 	ready   map[string]readiness // by container
 
@@ -35,7 +37,7 @@ type turn struct {
 }
 
 // Begin saves that a turn runs, and updates the project's files. If it fails, there is no turn.
-func (p *Project) Begin(ctx context.Context, plan *Plan) error {
+func (p *Project) Begin(ctx context.Context, plan *state.Plan) error {
 	if err := p.closeNewDir(plan); err != nil {
 		return err
 	}
@@ -75,7 +77,7 @@ func (p *Project) Deploy(ctx context.Context) {
 		p.watcher = newWatcher()
 		p.watcher.deployed = time.Now()
 	}
-	p.state.Outcome = Outcome{Plan: t.plan, Down: p.state.Down}
+	p.state.Outcome = state.Outcome{Plan: t.plan, Down: p.state.Down}
 	p.watcher.compared = time.Time{}
 
 	if err == nil {
@@ -83,7 +85,7 @@ func (p *Project) Deploy(ctx context.Context) {
 		p.state.Adopted = false
 		p.state.Recovered = ""
 		p.state.Instance = instance
-		p.recordImages(t.plan.Images)
+		p.past().RecordImages(t.plan.Images)
 	} else {
 		p.state.Broken = t.plan.Target.Digest()
 		p.state.Error = Explain(err)
@@ -100,7 +102,7 @@ func (p *Project) Deploy(ctx context.Context) {
 	t.recordEnd(ctx, err == nil)
 	p.state.Drain = t.drained
 	p.balancer.Drain(t.drained)
-	p.host.forget(p.name)
+	p.host.reserved.Forget(p.name)
 
 	p.unsaved = p.save() != nil
 	p.releaseImages(ctx)
@@ -140,6 +142,9 @@ func (p *Project) awaitDocker(ctx context.Context) {
 	}
 }
 
+// noFreeSubnet matches the errors of Docker 26 and 28 for one network too many.
+var noFreeSubnet = regexp.MustCompile(`non-overlapping IPv4 address pool|address pools have been fully subnetted`)
+
 // Explain returns an error as one line with a remedy.
 func Explain(err error) deploy.Error {
 	const maxLength = 600 // bytes; the last half must hold the cause
@@ -168,8 +173,8 @@ func (t *turn) run(ctx context.Context) error {
 		return err
 	}
 
-	t.recordVolumes(containers)
-	if err := cmp.Or(t.recordStart(), t.save(), t.updateFiles(ctx), t.writeVolumesFile(ctx, t.plan)); err != nil {
+	t.state.RecordVolumes(containers)
+	if err := cmp.Or(t.recordStart(), t.save(), t.updateFiles(ctx), t.writeVolumesFile(ctx)); err != nil {
 		return err
 	}
 	if err := jsonfile.Replace(t.path(deploy.NamesFile), t.plan.LocalNames); err != nil {
@@ -213,19 +218,20 @@ func (t *turn) run(ctx context.Context) error {
 // startPending starts the changed services in the order of their dependencies.
 func (t *turn) startPending(ctx context.Context, containers []docker.Container) error {
 	pending := t.pending(containers)
-	hasRunning := func(s Service) bool { return slices.ContainsFunc(s.among(containers), docker.Container.Runs) }
+	hasRunning := func(s state.Service) bool { return slices.ContainsFunc(s.Among(containers), docker.Container.Runs) }
 	for len(pending) > 0 {
-		var wave []Service
+		var wave []state.Service
 		wave, pending = nextWave(pending, hasRunning)
 
-		if err := t.await(ctx, lists.Filter(t.started, func(s Service) bool { return anyWaits(wave, s, compose.Completed) })); err != nil {
+		mustEnd := func(s state.Service) bool { return anyWaits(wave, s, compose.Completed) }
+		if err := t.await(ctx, lists.Filter(t.started, mustEnd)); err != nil {
 			return err
 		}
 		if err := t.startWave(ctx, wave); err != nil {
 			return err
 		}
 
-		awaited := lists.Filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })
+		awaited := lists.Filter(wave, func(s state.Service) bool { return isAwaited(s, pending, hasRunning) })
 		if err := t.complete(ctx, t.untilHealthy(awaited, pending)); err != nil {
 			return err
 		}
@@ -234,51 +240,35 @@ func (t *turn) startPending(ctx context.Context, containers []docker.Container) 
 }
 
 // complete waits for services, and then removes their old containers.
-func (t *turn) complete(ctx context.Context, services []Service) error {
+func (t *turn) complete(ctx context.Context, services []state.Service) error {
 	if err := t.await(ctx, services); err != nil {
 		return err
 	}
 	return t.retireOld(ctx, services)
 }
 
-// among returns the containers of a service.
-func (s Service) among(containers []docker.Container) []docker.Container {
-	return lists.Filter(containers, func(c docker.Container) bool { return c.Service() == s.Name })
-}
-
-// matches reports whether a container was made for this version of a service.
-func (s Service) matches(c docker.Container) bool {
-	return c.Service() == s.Name && c.Config.Labels[digestLabel] == s.Digest
-}
-
-func works(c docker.Container) bool { return c.Runs() && c.State.Health.Status != docker.Unhealthy }
-
 // current returns the containers of a service that can stay.
-func (t *turn) current(s Service, containers []docker.Container) []docker.Container {
+func (t *turn) current(s state.Service, containers []docker.Container) []docker.Container {
 	return lists.Filter(containers, func(c docker.Container) bool {
-		if s.Kind == Job {
-			return s.matches(c) && (c.Runs() || c.Succeeded())
+		if s.Kind == state.Job {
+			return s.Matches(c) && (c.Runs() || c.Succeeded())
 		}
 
 		owner, _ := strings.CutPrefix(c.HostConfig.NetworkMode, "container:")
-		hasNetwork := s.NetworkOf == "" || slices.Contains(ids(containers), owner)
-		serves := !s.Pod || (isOn(c, t.plan.Target.Network) && !slices.Contains(t.stuck, c.ID))
-		return s.matches(c) && works(c) && hasNetwork && serves && !slices.Contains(t.plan.Stale, c.ID)
+		hasNetwork := s.NetworkOf == "" || slices.Contains(docker.IDs(containers), owner)
+		serves := !s.Pod || (c.IsOn(t.plan.Target.Network) && !slices.Contains(t.stuck, c.ID))
+		return s.Matches(c) && c.Works() && hasNetwork && serves && !slices.Contains(t.plan.Stale, c.ID)
 	})
 }
 
-func (p *Project) isCompleted(s Service) bool {
-	return s.Kind != Server && slices.Contains(p.state.Completed[s.Name], s.Digest)
-}
-
 // pending returns the services that the turn has to start, or to wait for.
-func (t *turn) pending(containers []docker.Container) (out []Service) {
+func (t *turn) pending(containers []docker.Container) (out []state.Service) {
 	for _, s := range t.plan.Services {
 		current := t.current(s, containers)
-		isComplete := len(current) == s.Replicas && len(s.among(containers)) == s.Replicas
-		losesNetwork := slices.ContainsFunc(out, func(other Service) bool { return other.Name == s.NetworkOf })
+		isComplete := len(current) == s.Replicas && len(s.Among(containers)) == s.Replicas
+		losesNetwork := slices.ContainsFunc(out, func(other state.Service) bool { return other.Name == s.NetworkOf })
 
-		if !t.isCompleted(s) && (s.Kind == Job || !isComplete || losesNetwork || t.state.Proven[s.Name] != s.Digest) {
+		if !t.state.IsCompleted(s) && (s.Kind == state.Job || !isComplete || losesNetwork || t.state.Proven[s.Name] != s.Digest) {
 			out = append(out, s)
 		}
 	}
@@ -287,10 +277,10 @@ func (t *turn) pending(containers []docker.Container) (out []Service) {
 
 // nextWave returns the services that start together. Like compose, it starts all whose dependencies have started,
 // because many files do not declare each one. Only a running service waits for all jobs that can run before it.
-func nextWave(pending []Service, hasRunning func(Service) bool) (wave, rest []Service) {
+func nextWave(pending []state.Service, hasRunning func(state.Service) bool) (wave, rest []state.Service) {
 	beforeJob := map[string]bool{}
 	for _, s := range slices.Backward(pending) {
-		if s.Kind == Job || beforeJob[s.Name] {
+		if s.Kind == state.Job || beforeJob[s.Name] {
 			beforeJob[s.Name] = true
 			for name := range s.DependsOn {
 				beforeJob[name] = true
@@ -299,7 +289,7 @@ func nextWave(pending []Service, hasRunning func(Service) bool) (wave, rest []Se
 	}
 
 	for i, s := range pending {
-		isBlocked := slices.ContainsFunc(pending[:i], func(other Service) bool { return s.DependsOn[other.Name] != "" })
+		isBlocked := slices.ContainsFunc(pending[:i], func(other state.Service) bool { return s.DependsOn[other.Name] != "" })
 		if isBlocked || (len(beforeJob) > 0 && !beforeJob[s.Name] && s.NetworkOf == "" && hasRunning(s)) {
 			rest = append(rest, s)
 		} else {
@@ -311,10 +301,10 @@ func nextWave(pending []Service, hasRunning func(Service) bool) (wave, rest []Se
 
 // isAwaited reports whether a service has to work before the turn goes on: because a dependent says so, or because the
 // dependent runs and would be stopped in vain. One in the service's network namespace is cut off already.
-func isAwaited(s Service, pending []Service, hasRunning func(Service) bool) bool {
-	return s.Kind == Job || slices.ContainsFunc(pending, func(other Service) bool {
+func isAwaited(s state.Service, pending []state.Service, hasRunning func(state.Service) bool) bool {
+	return s.Kind == state.Job || slices.ContainsFunc(pending, func(other state.Service) bool {
 		condition, depends := other.DependsOn[s.Name]
-		return depends && (condition != compose.Started || (other.NetworkOf != s.Name && (other.Kind == Job || hasRunning(other))))
+		return depends && (condition != compose.Started || (other.NetworkOf != s.Name && (other.Kind == state.Job || hasRunning(other))))
 	})
 }
 
@@ -328,22 +318,22 @@ func (t *turn) contain(ctx context.Context) {
 
 	t.drained = nil
 	if t.hasExposed(containers) {
-		t.drained = ids(t.pods(containers))
+		t.drained = docker.IDs(t.pods(containers))
 	}
 
 	var failed []docker.Container
-	for _, s := range lists.Filter(t.plan.Services, func(s Service) bool { return !t.isCompleted(s) }) {
-		own := s.among(containers)
-		old := lists.Filter(own, func(c docker.Container) bool { return c.Runs() && !s.matches(c) })
+	for _, s := range lists.Filter(t.plan.Services, func(s state.Service) bool { return !t.state.IsCompleted(s) }) {
+		own := s.Among(containers)
+		old := lists.Filter(own, func(c docker.Container) bool { return c.Runs() && !s.Matches(c) })
 
 		switch {
-		case s.Kind == Job:
+		case s.Kind == state.Job:
 			failed = append(failed, lists.Filter(own, func(c docker.Container) bool { return c.RestartCount > 0 })...)
 		case len(old) > 0 && s.StartFirst:
-			failed = append(failed, lists.Filter(own, s.matches)...)
-			t.state.Proven[s.Name] = old[0].Config.Labels[digestLabel]
-		case s.Name == t.culprit || len(lists.Filter(own, works)) < len(own):
-			t.drained = ids(t.pods(containers))
+			failed = append(failed, lists.Filter(own, s.Matches)...)
+			t.state.Proven[s.Name] = old[0].Config.Labels[deploy.DigestLabel]
+		case s.Name == t.culprit || len(lists.Filter(own, docker.Container.Works)) < len(own):
+			t.drained = docker.IDs(t.pods(containers))
 		}
 	}
 
@@ -354,7 +344,7 @@ func (t *turn) contain(ctx context.Context) {
 	// They stay for their logs, and must not return after a reboot.
 	for _, c := range failed {
 		if err := cmp.Or(t.docker(ctx, "update", "--restart=no", c.ID), t.docker(ctx, "stop", c.ID)); err != nil {
-			t.log.Warn("cannot stop a failed container", "container", nameOf(c), "error", err)
+			t.log.Warn("cannot stop a failed container", "container", c.PlainName(), "error", err)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -105,7 +106,7 @@ func TestTurnResumesAfterEachCommand(t *testing.T) {
 			simulate(t, func(t *testing.T, f *fake) {
 				f.deploy(stack("db1", "job1", "web1"), "")
 				volume := f.of("db")[0].Mounts[0].Name
-				f.begin(stack("db2", "job2", "web2"+order), Request{})
+				f.begin(stack("db2", "job2", "web2"+order), state.Request{})
 
 				ctx, kill := context.WithCancel(t.Context())
 				defer kill()
@@ -141,7 +142,7 @@ func TestRemovalKeepsData(t *testing.T) {
 
 		f.must(f.Remove(t.Context()))
 		f.wantEvents("stop web", "stop db")
-		if !durable.Exists(filepath.Join(f.dir().Path, "data/rows")) || durable.Exists(f.path(privateDir)) || len(f.containers) > 0 {
+		if !durable.Exists(filepath.Join(f.dir().Path, "data/rows")) || durable.Exists(f.path(state.PrivateDir)) || len(f.containers) > 0 {
 			t.Error("want the data, and neither containers nor passwords")
 		}
 
@@ -163,7 +164,7 @@ func TestTagMovesOnlyOnRequest(t *testing.T) {
 		f.deploy("{web: {image: latest}}", "")
 		f.wantEvents("stop other", "start first")
 
-		f.begin("{web: {image: latest}}", Request{Pull: true})
+		f.begin("{web: {image: latest}}", state.Request{Pull: true})
 		f.Deploy(t.Context())
 		f.wantEvents("stop first", "start second")
 	})

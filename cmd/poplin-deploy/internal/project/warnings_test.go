@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 )
 
 func TestRestoredFileIsNamed(t *testing.T) {
@@ -62,7 +63,7 @@ func TestDirectoryOfRootIsNamed(t *testing.T) {
 func TestPortOfTheClusterDNS(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.dns = []netip.Addr{netip.MustParseAddr("10.96.0.10")}
-		f.refuses("{dns: {image: a, ports: [{published: '53', target: 53, protocol: udp}]}}", Request{}, "Poplin's DNS")
+		f.refuses("{dns: {image: a, ports: [{published: '53', target: 53, protocol: udp}]}}", state.Request{}, "Poplin's DNS")
 	})
 }
 
@@ -110,9 +111,9 @@ func TestAwaitedHealthCheckIsNotHastened(t *testing.T) {
 	}{{"30s", "healthy", 0}, {"10m", "healthy", 90 * time.Second}, {"30s", "started", time.Second}} {
 		simulate(t, func(t *testing.T, f *fake) {
 			f.begin("{db: {image: db, healthcheck: {test: [CMD, ready], interval: "+c.interval+"}}, "+
-				"app: {image: a, depends_on: {db: {condition: service_"+c.condition+"}}}}", Request{})
+				"app: {image: a, depends_on: {db: {condition: service_"+c.condition+"}}}}", state.Request{})
 
-			config, err := f.resolved()
+			config, err := f.paths().Resolved()
 			f.must(err)
 			if got := config.Services["db"].Healthcheck.StartInterval; got != c.want {
 				t.Errorf("%+v: start_interval is %s", c, got)

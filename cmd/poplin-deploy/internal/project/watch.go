@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -67,9 +68,9 @@ func (p *Project) Watch(ctx context.Context) Condition {
 		return Condition{}
 	}
 
-	before := digest(p.state)
+	before := state.Digest(p.state)
 	defer func() {
-		if p.unsaved || digest(p.state) != before {
+		if p.unsaved || state.Digest(p.state) != before {
 			p.unsaved = p.save() != nil
 		}
 	}()
@@ -90,17 +91,17 @@ func (p *Project) Watch(ctx context.Context) Condition {
 
 	if instance := p.host.Docker.Instance(); instance != p.state.Instance {
 		w.last = nil // no container has ended by itself
-		isMissing := func(s Service) bool { return len(s.among(containers)) == 0 }
-		p.state.Lost = p.state.Broken == "" && slices.ContainsFunc(p.servers(), isMissing)
+		isMissing := func(s state.Service) bool { return len(s.Among(containers)) == 0 }
+		p.state.Lost = p.state.Broken == "" && slices.ContainsFunc(p.state.Servers(), isMissing)
 
 		if p.revive(ctx, containers) {
 			p.state.Instance = instance
 		}
 	}
 
-	p.recordVolumes(containers)
+	p.state.RecordVolumes(containers)
 	p.watchMounts(ctx, containers)
-	bypass := p.bypassedProxy(containers)
+	bypass := p.diagnose().bypassedProxy(containers)
 	p.note(cmp.Or(p.firstFault(ctx, containers), p.rejoin(ctx, containers), bypass))
 	p.state.Down = cmp.Or(bypass, p.state.Down) // an open port does not wait, and no other fault may hide it
 	w.Warnings = p.currentWarnings(containers)
@@ -119,7 +120,7 @@ func (w *watcher) describe(containers []docker.Container) {
 	for _, c := range containers {
 		w.last[c.ID] = c
 		if c.Runs() || w.Images[c.Service()] == "" {
-			w.Images[c.Service()] = cmp.Or(c.Config.Labels[imageLabel], c.Config.Image)
+			w.Images[c.Service()] = cmp.Or(c.Config.Labels[docker.ImageLabel], c.Config.Image)
 		}
 		if c.Created.After(w.Deployed) {
 			w.Deployed = c.Created.UTC()
@@ -129,6 +130,27 @@ func (w *watcher) describe(containers []docker.Container) {
 
 	slices.Sort(w.Ports)
 	w.Ports = slices.Compact(w.Ports)
+}
+
+// currentWarnings returns those of the last preparation, and those that the containers give rise to.
+func (p *Project) currentWarnings(containers []docker.Container) []deploy.Error {
+	d := p.diagnose()
+	all := append(slices.Clone(p.history.Warnings), d.unappliedFiles(p.history.HostFiles))
+
+	if missing := p.watcher.missing; len(missing) > 0 {
+		all = append(all, deploy.Error{
+			What:   "the next deployment restores what was deleted on this host: " + p.paths().SomeFiles(missing),
+			Remedy: "to remove a file for good, delete it in git",
+		})
+	}
+
+	for _, s := range p.state.Plan.Services {
+		if own := s.Among(containers); len(own) > 0 {
+			all = append(all, d.missingFile(own[0]), d.closedDirectory(own[0], hasOnlyPlaceholder), d.doubtfulRun(s, own[0]))
+			all = append(all, d.unreadableSecret(own[0]))
+		}
+	}
+	return lists.Filter(all, func(e deploy.Error) bool { return e.What != "" })
 }
 
 // note updates the Outcome with the result of one look.
@@ -161,32 +183,27 @@ func (p *Project) note(fault deploy.Error) {
 }
 
 // culprit returns the server that has failed the turn, if its containers were left running and its hooks have succeeded.
-func (p *Project) culprit() (Service, bool) {
-	for _, s := range p.servers() {
+func (p *Project) culprit() (state.Service, bool) {
+	for _, s := range p.state.Servers() {
 		for _, c := range p.watcher.last {
-			if s.Name == p.state.Culprit && s.matches(c) && c.Runs() && !slices.Contains(p.history.Starting, c.ID) {
+			if s.Name == p.state.Culprit && s.Matches(c) && c.Runs() && !slices.Contains(p.history.Starting, c.ID) {
 				return s, true
 			}
 		}
 	}
-	return Service{}, false
-}
-
-// servers returns the services that should run.
-func (p *Project) servers() []Service {
-	return lists.Filter(p.state.Plan.Services, func(s Service) bool { return s.Kind != Job && !p.isCompleted(s) })
+	return state.Service{}, false
 }
 
 func (p *Project) firstFault(ctx context.Context, containers []docker.Container) deploy.Error {
-	services := p.servers()
+	services := p.state.Servers()
 	if s, ok := p.culprit(); ok {
-		services = []Service{s} // the turn may not have reached the others
+		services = []state.Service{s} // the turn may not have reached the others
 	}
 
 	for _, s := range services {
-		own := s.among(containers)
+		own := s.Among(containers)
 		if len(own) < s.Replicas {
-			return p.lacksContainer(s)
+			return p.diagnose().lacksContainer(s)
 		}
 
 		for _, c := range own {
@@ -199,7 +216,7 @@ func (p *Project) firstFault(ctx context.Context, containers []docker.Container)
 }
 
 // examine returns the fault of a container, if it has one.
-func (p *Project) examine(ctx context.Context, s Service, c docker.Container) deploy.Error {
+func (p *Project) examine(ctx context.Context, s state.Service, c docker.Container) deploy.Error {
 	w := &p.watcher
 	last, isKnown := w.last[c.ID]
 	hasEnded := p.hasEnded(ctx, c)
@@ -207,20 +224,20 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 
 	switch {
 	case hasEnded && p.looksFinished(s, c):
-		p.recordCompletion(s)
+		p.state.RecordCompletion(s)
 	case hasEnded || (isKnown && c.RestartCount > last.RestartCount):
 		w.hasCrashed = true
-		return p.failure(s, c, fault(c))
-	case !works(c):
-		return p.failure(s, c, fault(c))
-	case s.Pod && !isOn(c, p.state.Plan.Target.Network):
+		return p.diagnose().failure(s, c, fault(c))
+	case !c.Works():
+		return p.diagnose().failure(s, c, fault(c))
+	case s.Pod && !c.IsOn(p.state.Plan.Target.Network):
 		return deploy.Error{
-			What: "service " + s.Name + " is no pod any more, as after `docker compose up`", Remedy: p.applyAgain(),
+			What: "service " + s.Name + " is no pod any more, as after `docker compose up`", Remedy: p.state.Plan.ApplyAgain(),
 		}
 	case isPod && pod.NotReady == "":
 		w.ready[c.ID] = c.State.StartedAt
-	case isPod && (w.ready[c.ID].Equal(c.State.StartedAt) || time.Since(c.State.StartedAt) > p.timeout(s)):
-		return p.failure(s, c, "is not ready ("+pod.NotReady+")")
+	case isPod && (w.ready[c.ID].Equal(c.State.StartedAt) || time.Since(c.State.StartedAt) > p.host.timeout(s)):
+		return p.diagnose().failure(s, c, "is not ready ("+pod.NotReady+")")
 	}
 	return deploy.Error{}
 }
@@ -231,21 +248,15 @@ func (p *Project) hasEnded(ctx context.Context, c docker.Container) bool {
 }
 
 // looksFinished reports whether a container that has ended was a job that nobody has declared.
-func (p *Project) looksFinished(s Service, c docker.Container) bool {
-	return c.Succeeded() && p.mayBeJob(s) && !p.hasRunTooLong(c)
-}
-
-// mayBeJob reports whether nothing says that a service has to keep running.
-func (p *Project) mayBeJob(s Service) bool {
-	isNeeded := slices.ContainsFunc(p.state.Plan.Services, func(other Service) bool { return other.DependsOn[s.Name] != "" })
-	return s.Kind == Either && !s.Pod && !isNeeded
+func (p *Project) looksFinished(s state.Service, c docker.Container) bool {
+	return c.Succeeded() && p.state.Plan.MayBeJob(s) && !p.host.hasRunTooLong(c)
 }
 
 // hasRunTooLong reports whether a container is too old to be a job that nobody has declared. Workers use `restart: on-failure`,
 // and so do short jobs that wait for their database.
-func (p *Project) hasRunTooLong(c docker.Container) bool {
+func (h *Host) hasRunTooLong(c docker.Container) bool {
 	age := time.Since(c.State.StartedAt)
-	return age >= p.host.JobTimeout || (age >= shortRun && c.HostConfig.RestartPolicy.Name == "on-failure")
+	return age >= h.JobTimeout || (age >= shortRun && c.HostConfig.RestartPolicy.Name == "on-failure")
 }
 
 // revive starts the servers that Docker has not started after a boot or its own restart: those without a restart policy, and those
@@ -256,25 +267,25 @@ func (p *Project) revive(ctx context.Context, containers []docker.Container) boo
 
 	isJob := map[string]bool{}
 	for _, s := range p.state.Plan.Services {
-		isJob[s.Name] = s.Kind == Job
+		isJob[s.Name] = s.Kind == state.Job
 	}
 
-	for _, s := range p.servers() {
+	for _, s := range p.state.Servers() {
 		for _, c := range containers {
-			isHealthy := works(c) && c.State.Health.Status != docker.Starting
+			isHealthy := c.Works() && c.State.Health.Status != docker.Starting
 			if condition := s.DependsOn[c.Service()]; condition != "" && !isJob[c.Service()] {
 				waiting[s.Name] = waiting[s.Name] || waiting[c.Service()] || (condition == compose.Healthy && !isHealthy)
 			}
 		}
 
 		// After a failed start-first, the service also has the containers of the failed version.
-		own := s.among(containers)
+		own := s.Among(containers)
 		stopped := lists.Filter(own, func(c docker.Container) bool {
-			isSpare := len(own) > s.Replicas && c.Config.Labels[digestLabel] != p.state.Proven[s.Name]
+			isSpare := len(own) > s.Replicas && c.Config.Labels[deploy.DigestLabel] != p.state.Proven[s.Name]
 			return c.State.Status == docker.Exited && !isSpare && (!s.AlwaysRestarts || c.State.Error != "")
 		})
 
-		if len(stopped) > 0 && (waiting[s.Name] || p.docker(ctx, append([]string{"start"}, ids(stopped)...)...) != nil) {
+		if len(stopped) > 0 && (waiting[s.Name] || p.docker(ctx, append([]string{"start"}, docker.IDs(stopped)...)...) != nil) {
 			isDone = false
 		}
 	}

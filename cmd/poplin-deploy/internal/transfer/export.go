@@ -14,7 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/archive"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
-	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -104,7 +104,7 @@ func (j *job) writeParts(ctx context.Context, w *archive.Writer, s survey) error
 			return err
 		}
 	}
-	return w.Add(ctx, archive.State, j.stateDir(), project.PrivateDir)
+	return w.Add(ctx, archive.State, j.stateDir(), state.PrivateDir)
 }
 
 // mayWrite reports whether a container can change data, now or after its restart.
