@@ -161,6 +161,12 @@ func (p Place) String() string {
 	return p.File + ":" + strconv.Itoa(p.Line)
 }
 
+// Group is the API group of Poplin's own kinds.
+const Group = "poplin"
+
+// AnnotationPrefix is the prefix of Poplin's own annotations.
+const AnnotationPrefix = Group + "/"
+
 // Meta is the metadata of a document.
 type Meta struct {
 	Name        // Namespace is "default" if not specified, and "" for Cluster, Node, Subnet and Namespace

@@ -56,6 +56,21 @@ func (d Diagnostics) Errors() int { return d.count(Error) }
 // Warnings counts the warnings, also those that are not listed.
 func (d Diagnostics) Warnings() int { return d.count(Warning) }
 
+// FirstError formats the first error as FILE:LINE: MESSAGE, or as
+// MESSAGE if it is about the tree as a whole.
+func (d Diagnostics) FirstError() string {
+	general := "" // often follows from an error in a file
+	for _, e := range d {
+		if e.Severity == Error && e.File != "" {
+			return fmt.Sprintf("%s:%d: %s", e.File, e.Line, e.Message)
+		}
+		if e.Severity == Error {
+			general = cmp.Or(general, e.Message)
+		}
+	}
+	return general
+}
+
 func (d Diagnostics) count(s Severity) int {
 	n := 0
 	for i := range d {

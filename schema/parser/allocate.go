@@ -28,24 +28,25 @@ func (p *Parser) Allocate(files []schema.File, subnets bool) (_ []Missing, diagn
 	defer p.rejectOnPanic(&diagnostics)
 
 	c := p.check(files)
-	if !c.settleUnsafe() {
-		return nil, c.listed(), nil
+	if !c.settleUnsafe(c.config) {
+		return nil, c.files.withSources(c.diagnostics), nil
 	}
-	a := allocation{checker: c}
-	for _, doc := range a.services {
+	a := allocation{read: c.read, cluster: c.config.Cluster}
+	for _, doc := range c.services.services {
 		if len(doc.completed.choices) > 0 {
 			a.addService(doc)
 		}
 	}
 	if subnets {
-		err = a.allocateSubnets()
+		err = a.allocateSubnets(c.nodes.nodes, c.nodes.subnets)
 	}
 	return a.missing, nil, err
 }
 
 // allocation is one call of Allocate.
 type allocation struct {
-	*checker
+	read    func(*document) *syntax.Node
+	cluster *schema.Cluster
 	missing []Missing
 }
 
@@ -108,25 +109,25 @@ func (a *allocation) addresses(doc *document, what string) []string {
 }
 
 // allocateSubnets lists a pinned Subnet for each Node that has none.
-func (a *allocation) allocateSubnets() error {
-	if len(a.nodes) == 0 {
+func (a *allocation) allocateSubnets(nodes roster, subnets []*document) error {
+	if len(nodes) == 0 {
 		return errors.New("--subnets needs Node documents: a pinned Subnet names its node")
 	}
 	pinned, names := map[string]bool{}, map[string]bool{}
 	var used []netip.Prefix
-	for _, doc := range a.subnets {
+	for _, doc := range subnets {
 		pinned[doc.subnet.Node] = true
 		names[doc.meta.Name.Name] = true
 		used = append(used, doc.subnet.CIDRs...)
 	}
-	for _, doc := range a.nodes {
+	for _, doc := range nodes {
 		node := doc.meta.Name.Name
 		if pinned[node] {
 			continue
 		}
 		var quoted []string
 		for _, family := range []schema.Family{schema.IPv4, schema.IPv6} {
-			if !schema.HasFamily(a.config.Cluster.PodCIDRs, family) {
+			if !schema.HasFamily(a.cluster.PodCIDRs, family) {
 				continue
 			}
 			p, err := a.freeSubnet(node, family, used)
@@ -144,8 +145,8 @@ func (a *allocation) allocateSubnets() error {
 
 // freeSubnet returns a subnet for a node from the pod ranges.
 func (a *allocation) freeSubnet(node string, f schema.Family, used []netip.Prefix) (netip.Prefix, error) {
-	length := subnetLength(a.config.Cluster, f)
-	for _, r := range a.config.Cluster.PodCIDRs {
+	length := subnetLength(a.cluster, f)
+	for _, r := range a.cluster.PodCIDRs {
 		if schema.FamilyOf(r.Addr()) != f || r.Bits() > length {
 			continue
 		}

@@ -11,15 +11,15 @@ import (
 
 // clearTextRule finds nodes that would exchange the packets of pods over the internet without encryption, although the
 // Cluster has not chosen that. The default backend stays, because a change would interrupt a running cluster.
-func (c *checker) clearTextRule() {
+func (c *nodeChecker) clearTextRule() {
 	const maxNames = 3
-	if c.cluster.namesBackend {
+	if c.clusterDoc.namesBackend {
 		return
 	}
 
 	var names []string
 	for _, doc := range c.nodes {
-		if hasPublicTunnel(doc.node, c.config.Cluster.Overlay) {
+		if hasPublicTunnel(doc.node, c.cluster.Overlay) {
 			names = append(names, doc.meta.Name.Name)
 		}
 	}
@@ -27,7 +27,7 @@ func (c *checker) clearTextRule() {
 		return
 	}
 
-	c.flagUnsafe(c.cluster, "/metadata/name", "the nodes %s reach each other by public addresses, and the default backend does not "+
+	c.flagUnsafe(c.clusterDoc, "/metadata/name", "the nodes %s reach each other by public addresses, and the default backend does not "+
 		"encrypt the traffic of pods; set spec.overlay.backend to wireguard, or to vxlan to accept clear text",
 		strings.Join(text.Shorten(names, maxNames), ", "))
 }

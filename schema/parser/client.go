@@ -16,7 +16,7 @@ var clientKeyAnnotation = syntax.Pointer("/metadata/annotations").Field(clientKe
 func (c *conversion) clientPort(overlay *syntax.Node, o *schema.Overlay) {
 	o.ClientPort = uint16(overlay.Int("clientPort", 0))
 	if o.ClientPort != 0 && o.Backend == schema.BackendWireGuard {
-		c.refuse("/spec/overlay/clientPort", "with the backend wireguard, clients use the port of the nodes; set spec.overlay.port")
+		c.Refuse("/spec/overlay/clientPort", "with the backend wireguard, clients use the port of the nodes; set spec.overlay.port")
 	}
 }
 
@@ -29,15 +29,15 @@ func (c *conversion) client(out *schema.Pod) {
 	}
 
 	if !isUsableKey(out.ClientKey) {
-		c.refuse(clientKeyAnnotation, "no private key belongs to this key; use the output of `wg pubkey`")
+		c.Refuse(clientKeyAnnotation, "no private key belongs to this key; use the output of `wg pubkey`")
 	}
 	if len(out.StaticIPs) == 0 {
-		c.refuse(clientKeyAnnotation, "a WireGuard client requires the annotation poplin/ip; `poplin client add` chooses an address")
+		c.Refuse(clientKeyAnnotation, "a WireGuard client requires the annotation poplin/ip; `poplin client add` chooses an address")
 	}
 
 	forbid := func(isSet bool, at syntax.Pointer, what string) {
 		if isSet {
-			c.refuse(at, "a WireGuard client cannot have %s: it does not run on its node", what)
+			c.Refuse(at, "a WireGuard client cannot have %s: it does not run on its node", what)
 		}
 	}
 	forbid(out.HostNetwork, "/spec/hostNetwork", "hostNetwork")
@@ -50,7 +50,7 @@ func (c *conversion) client(out *schema.Pod) {
 }
 
 // clientRules checks that each WireGuard client has a key of its own, and a node that can accept it.
-func (c *checker) clientRules() {
+func (c *podChecker) clientRules(nodes roster, config *schema.Config) {
 	var owners map[string]*document
 	isChecked := map[string]bool{}
 
@@ -61,7 +61,7 @@ func (c *checker) clientRules() {
 
 		if owners == nil {
 			owners = map[string]*document{}
-			for _, n := range c.nodes {
+			for _, n := range nodes {
 				owners[n.node.PublicKey] = n
 			}
 		}
@@ -73,23 +73,23 @@ func (c *checker) clientRules() {
 
 		if !isChecked[doc.pod.NodeName] {
 			isChecked[doc.pod.NodeName] = true
-			c.checkNodeOfClient(doc)
+			c.checkNodeOfClient(doc, config)
 		}
 	}
 }
 
-func (c *checker) checkNodeOfClient(doc *document) {
-	name, cluster := doc.pod.NodeName, c.config.Cluster
+func (c *podChecker) checkNodeOfClient(doc *document, config *schema.Config) {
+	name, cluster := doc.pod.NodeName, c.cluster
 
-	switch n := c.config.Node(name); {
+	switch n := config.Node(name); {
 	case n != nil && n.External:
 		c.refuse(doc, "/spec/nodeName", "%s is external, so it runs no daemon that could accept a WireGuard client", name)
-	case n == nil && len(c.nodes) > 0: // rosterRules reports it
+	case n == nil && len(config.Nodes) > 0: // rosterRules reports it
 	case n == nil || n.PublicKey == "":
 		c.refuse(doc, "/spec/nodeName", "a WireGuard client requires a Node with a publicKey; run `poplin enroll` on %s", name)
 	case cluster.Overlay.Backend != schema.BackendWireGuard: // otherwise the port is reserved for the overlay
 		port := cluster.Overlay.WireGuardPort()
-		if user := c.userOfUDPPort(name, port); user != "" {
+		if user := userOfUDPPort(config, name, port); user != "" {
 			c.refuse(doc, "/spec/nodeName",
 				"WireGuard clients need UDP port %d of %s, which %s uses; set spec.overlay.clientPort in the Cluster", port, name, user)
 		}
@@ -97,15 +97,15 @@ func (c *checker) checkNodeOfClient(doc *document) {
 }
 
 // userOfUDPPort returns what has a port of a node by the documents, or "".
-func (c *checker) userOfUDPPort(node string, port uint16) string {
-	switch cluster := c.config.Cluster; {
+func userOfUDPPort(config *schema.Config, node string, port uint16) string {
+	switch cluster := config.Cluster; {
 	case port == cluster.Overlay.Port:
 		return "the overlay"
 	case port == cluster.Gossip.Port:
 		return "gossip"
 	}
 
-	for _, s := range c.config.Services {
+	for _, s := range config.Services {
 		for _, p := range s.Ports {
 			if p.NodePort == port && p.Protocol == schema.UDP {
 				return "Service " + s.Meta.Name.String()
@@ -113,7 +113,7 @@ func (c *checker) userOfUDPPort(node string, port uint16) string {
 		}
 	}
 
-	for _, pod := range c.config.PodsOn(node) {
+	for _, pod := range config.PodsOn(node) {
 		takes := slices.ContainsFunc(pod.HostPorts, func(p schema.HostPort) bool { return p.Port == port && p.Protocol == schema.UDP })
 		listens := slices.ContainsFunc(pod.Ports, func(p schema.ContainerPort) bool { return p.Port == port && p.Protocol == schema.UDP })
 		if takes || listens && pod.HostNetwork {

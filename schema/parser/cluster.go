@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/ingress"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
@@ -56,8 +57,7 @@ func (c *conversion) cluster(spec *syntax.Node) (*schema.Cluster, []addressUse) 
 	out.Rollout = c.rollout(spec)
 	out.Firewall = c.firewall(spec)
 	out.Alerts = c.alerts(spec.Get("alerts"), out.NetworkPolicy)
-	out.Ingress = c.ingressSettings(spec.Get("ingress"))
-	c.checkACMEEmail(out.Ingress)
+	out.Ingress = ingress.ReadSettings(spec.Get("ingress"), &c.Findings)
 	out.SubnetLength.IPv4 = spec.Get("subnetLength").Int("ipv4", defaultLengthIPv4)
 	out.SubnetLength.IPv6 = spec.Get("subnetLength").Int("ipv6", defaultLengthIPv6)
 	out.SubnetRetention, _ = time.ParseDuration(cmp.Or(spec.String("subnetRetention"), defaultRetention))
@@ -67,7 +67,7 @@ func (c *conversion) cluster(spec *syntax.Node) (*schema.Cluster, []addressUse) 
 	out.Gossip.Port = uint16(gossip.Int("port", defaultGossipPort))
 	out.Gossip.Profile = cmp.Or(gossip.String("profile"), "lan")
 	if out.Gossip.Encrypted = gossip.String("encryption") != "off"; !out.Gossip.Encrypted {
-		c.warn("/spec/gossip/encryption", "gossip stays encrypted on nodes whose daemon runs without --unencrypted-gossip")
+		c.Warn("/spec/gossip/encryption", "gossip stays encrypted on nodes whose daemon runs without --unencrypted-gossip")
 	}
 	out.Gossip.AllowedCIDRs = prefixes(gossip.Texts("allowedCIDRs"))
 	out.NodeKeys = gossip.Bool("nodeKeys", false)
@@ -87,7 +87,7 @@ func (c *conversion) cluster(spec *syntax.Node) (*schema.Cluster, []addressUse) 
 	for i, kind := range spec.Texts("ignoreKinds") {
 		for _, known := range documentKinds {
 			if !known.canBeIgnored() && (kind == known.name || kind == known.name+"."+groupOf(known.apiVersion)) {
-				c.refuse(syntax.Pointer("/spec/ignoreKinds").Item(i),
+				c.Refuse(syntax.Pointer("/spec/ignoreKinds").Item(i),
 					"%s is a supported kind; write Kind.group to ignore the kind of another group", kind)
 			}
 		}
@@ -98,7 +98,7 @@ func (c *conversion) cluster(spec *syntax.Node) (*schema.Cluster, []addressUse) 
 func (c *conversion) rollout(spec *syntax.Node) schema.Rollout {
 	rollout := spec.Get("rollout")
 	if rollout == nil && spec.Field("rollout") >= 0 {
-		c.warn("/spec/rollout", "rollout without a value is absent, so changes get no probation; write rollout: {}")
+		c.Warn("/spec/rollout", "rollout without a value is absent, so changes get no probation; write rollout: {}")
 	}
 	return schema.Rollout{Probation: rollout != nil, Protect: rollout.Texts("protect"), Force: c.meta.Annotations["poplin/force"]}
 }
@@ -106,7 +106,7 @@ func (c *conversion) rollout(spec *syntax.Node) schema.Rollout {
 func (c *conversion) alerts(alerts *syntax.Node, mode schema.PolicyMode) (out schema.Alerts) {
 	out.DeniedFor, _ = time.ParseDuration(cmp.Or(alerts.String("deniedFor"), "0s"))
 	if out.DeniedFor > 0 && mode == schema.PolicyOff {
-		c.warn("/spec/alerts/deniedFor", "deniedFor has no effect while spec.networkPolicy is off")
+		c.Warn("/spec/alerts/deniedFor", "deniedFor has no effect while spec.networkPolicy is off")
 	}
 	return out
 }
@@ -121,43 +121,43 @@ func (c *conversion) overlay(overlay *syntax.Node, out *schema.Cluster) {
 	o.Port = o.Backend.DefaultPort()
 	switch port := overlay.Int("port", 0); {
 	case o.Port == 0 && port != 0:
-		c.refuse(at.Field("port"), "the backend %s has no port", o.Backend)
+		c.Refuse(at.Field("port"), "the backend %s has no port", o.Backend)
 	case port != 0:
 		o.Port = uint16(port)
 	}
 	switch {
 	case o.DirectRouting && o.Port == 0:
-		c.refuse(at.Field("directRouting"), "the backend %s does not support directRouting: it has no tunnel", o.Backend)
+		c.Refuse(at.Field("directRouting"), "the backend %s does not support directRouting: it has no tunnel", o.Backend)
 	case o.DirectRouting && o.Backend == schema.BackendWireGuard:
-		c.refuse(at.Field("directRouting"), "the backend wireguard does not support directRouting: packets would not be encrypted")
+		c.Refuse(at.Field("directRouting"), "the backend wireguard does not support directRouting: packets would not be encrypted")
 	}
 	c.clientPort(overlay, o)
 	o.Keepalive, _ = time.ParseDuration(cmp.Or(overlay.String("keepalive"), "0s"))
 	if o.Keepalive != 0 && o.Backend != schema.BackendWireGuard {
-		c.refuse(at.Field("keepalive"), "the backend %s sends no keepalive packets", o.Backend)
+		c.Refuse(at.Field("keepalive"), "the backend %s sends no keepalive packets", o.Backend)
 	}
 	if o.Backend == schema.BackendVXLAN {
 		o.VNI = uint32(overlay.Int("vni", schema.DefaultVNI))
 	} else {
 		if overlay.Get("vni") != nil {
-			c.refuse(at.Field("vni"), "the backend %s has no network identifier", o.Backend)
+			c.Refuse(at.Field("vni"), "the backend %s has no network identifier", o.Backend)
 		}
 		if o.ChecksumOffload != "auto" {
-			c.refuse(at.Field("checksumOffload"), "the backend %s has no VXLAN device", o.Backend)
+			c.Refuse(at.Field("checksumOffload"), "the backend %s has no VXLAN device", o.Backend)
 		}
 	}
 	if o.Port != 0 && o.Port == out.Gossip.Port {
-		c.refuse(at.Field("port"), "port %d is also the gossip port", o.Port)
+		c.Refuse(at.Field("port"), "port %d is also the gossip port", o.Port)
 	}
 	if o.MTU != 0 && o.MTU < minMTUIPv6 && schema.HasFamily(out.PodCIDRs, schema.IPv6) {
-		c.refuse(at.Field("mtu"), "%d is too small for IPv6, which needs %d", o.MTU, minMTUIPv6)
+		c.Refuse(at.Field("mtu"), "%d is too small for IPv6, which needs %d", o.MTU, minMTUIPv6)
 	}
 }
 
 func (c *conversion) metrics(metrics *syntax.Node, out *schema.Cluster) {
 	out.Metrics = schema.Metrics{Port: uint16(metrics.Int("port", 0)), AllowFrom: prefixes(metrics.Texts("allowFrom"))}
 	if out.Metrics.Port == out.Gossip.Port {
-		c.refuse("/spec/metrics/port", "port %d is also the gossip port", out.Metrics.Port)
+		c.Refuse("/spec/metrics/port", "port %d is also the gossip port", out.Metrics.Port)
 	}
 }
 
@@ -190,10 +190,10 @@ func (c *conversion) upstreams(list []string, out *schema.Cluster) {
 			a = netip.AddrPortFrom(a.Addr(), dnsPort)
 		}
 		if slices.Contains(out.DNS.Upstreams, a) {
-			c.refuse(at, "duplicate address %s", a)
+			c.Refuse(at, "duplicate address %s", a)
 		}
 		if a.Port() == dnsPort && slices.Contains(out.DNS.Addresses, a.Addr()) {
-			c.refuse(at, "%s is the address of the cluster's own DNS", a.Addr())
+			c.Refuse(at, "%s is the address of the cluster's own DNS", a.Addr())
 		}
 		if !a.Addr().IsLoopback() { // every node can run its own
 			c.unicast(at, a.Addr())
@@ -226,7 +226,7 @@ func (c *conversion) serviceRanges(out *schema.Cluster) {
 	c.onePrefixPerFamily(at, out.ServiceCIDRs)
 	for i, s := range out.ServiceCIDRs {
 		if s.Addr().BitLen()-s.Bits() < minServiceBits {
-			c.refuse(at.Item(i), "%s is too small for services; use /%d or shorter", s, s.Addr().BitLen()-minServiceBits)
+			c.Refuse(at.Item(i), "%s is too small for services; use /%d or shorter", s, s.Addr().BitLen()-minServiceBits)
 		}
 	}
 }
@@ -261,7 +261,7 @@ func (c *conversion) addressUses(out *schema.Cluster) []addressUse {
 	add := func(at syntax.Pointer, what, text string) schema.AddrRange {
 		r, _ := formats.ParseAddrRange(text)
 		if conflict := conflict(uses, r); conflict != "" {
-			c.refuse(at, "%s %s %s", what, text, conflict)
+			c.Refuse(at, "%s %s %s", what, text, conflict)
 		}
 		uses = append(uses, addressUse{r, what + " " + text})
 		return r

@@ -8,17 +8,16 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // conversion converts one document that the JSON Schema has accepted to its
 // type, and checks what the schema cannot express.
 type conversion struct {
-	findings
+	diagnose.Findings
 	root *syntax.Node
 	meta schema.Meta
-
-	repeated []int // indices of the endpoints of a slice that have the address of an earlier one
 }
 
 // place returns the place of an element of the document.
@@ -38,7 +37,7 @@ func metaOf(n *syntax.Node, kind documentKind, file string) schema.Meta {
 		out.Namespace = cmp.Or(m.String("namespace"), "default")
 	}
 	for key, value := range m.Strings("annotations") {
-		if strings.HasPrefix(key, annotationPrefix) || strings.HasPrefix(key, dataAnnotationPrefix) {
+		if strings.HasPrefix(key, schema.AnnotationPrefix) || strings.HasPrefix(key, dataAnnotationPrefix) {
 			if out.Annotations == nil {
 				out.Annotations = map[string]string{}
 			}
@@ -69,21 +68,21 @@ func addresses(texts []string) []netip.Addr {
 // onePerFamily refuses the second of two addresses of one family.
 func (c *conversion) onePerFamily(at syntax.Pointer, list []netip.Addr) {
 	if len(list) == 2 && schema.FamilyOf(list[0]) == schema.FamilyOf(list[1]) {
-		c.refuse(at.Item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0]))
+		c.Refuse(at.Item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0]))
 	}
 }
 
 // onePrefixPerFamily refuses the second of two ranges of one family.
 func (c *conversion) onePrefixPerFamily(at syntax.Pointer, list []netip.Prefix) {
 	if len(list) == 2 && schema.FamilyOf(list[0].Addr()) == schema.FamilyOf(list[1].Addr()) {
-		c.refuse(at.Item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0].Addr()))
+		c.Refuse(at.Item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0].Addr()))
 	}
 }
 
 // unicast refuses addresses that no host can have.
 func (c *conversion) unicast(at syntax.Pointer, a netip.Addr) {
 	if what := notUnicast(a); what != "" {
-		c.refuse(at, "%s is %s", a, what)
+		c.Refuse(at, "%s is %s", a, what)
 	}
 }
 

@@ -1,12 +1,15 @@
 package parser
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
+	"github.com/poplin-net/poplin/schema/internal/ingress"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -32,7 +35,7 @@ type document struct {
 	repeated   []int                   // with slices: indices of the endpoints that are left out
 	policy     *schema.NetworkPolicy
 	namespace  *schema.Namespace
-	ingress    *ingressDraft
+	ingress    *ingress.Document
 	standalone standaloneDraft
 
 	namesBackend       bool            // the Cluster has the field overlay.backend
@@ -42,9 +45,9 @@ type document struct {
 	podsByNode   map[string]*document // with nodeSelector, see selectNodes
 
 	completed *completed
-	selects   label                      // rarest label of the selector of a service, see index
-	entries   int                        // of a service, see countEntries
-	located   map[syntax.Pointer]located // places that diagnostics of the checker needed
+	selects   label                                // rarest label of the selector of a service, see serviceChecker
+	entries   int                                  // of a service, see countEntries
+	located   map[syntax.Pointer]diagnose.Location // places that diagnostics of the checker needed
 }
 
 // object names the document in messages.
@@ -56,28 +59,9 @@ func (doc *document) object() string {
 	return strings.TrimSpace(doc.kind.name + " " + name)
 }
 
-// findings collects what is wrong with one document.
-type findings struct {
-	errors, warnings []conform.Finding
-	unapplied        []conform.Finding // warnings that are also for Config.Unapplied
-	unsafe           []conform.Finding // for Config.Unsafe
-}
-
-func (f *findings) refuse(at syntax.Pointer, format string, args ...any) {
-	f.errors = append(f.errors, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
-}
-
-func (f *findings) warn(at syntax.Pointer, format string, args ...any) {
-	f.warnings = append(f.warnings, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
-}
-
-func (f *findings) warnUnapplied(at syntax.Pointer, format string, args ...any) {
-	f.unapplied = append(f.unapplied, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
-}
-
 // completed is a document after the Cluster's settings are applied.
 type completed struct {
-	findings
+	diagnose.Findings
 	clusterKey string
 	subnet     *schema.Subnet
 	node       *schema.Node
@@ -133,4 +117,33 @@ func (doc *document) complete(cluster *schema.Cluster, key string, nodes []*docu
 // the node's network.
 func (doc *document) special() bool {
 	return doc.pod.NodeName != "" && (doc.pod.HostNetwork || doc.pod.Subnet != "" || len(doc.pod.StaticIPs) > 0 || doc.hasHostPorts())
+}
+
+// compareDocuments orders documents by name, kind and place.
+func compareDocuments(a, b *document) int {
+	if order := a.meta.Name.Compare(b.meta.Name); order != 0 {
+		return order
+	}
+	return cmp.Or(
+		strings.Compare(a.kind.name, b.kind.name),
+		strings.Compare(a.file.path, b.file.path),
+		cmp.Compare(a.index, b.index),
+		cmp.Compare(a.meta.Place.Line, b.meta.Place.Line),
+		cmp.Compare(a.meta.Place.Column, b.meta.Place.Column),
+	)
+}
+
+// sameObject reports whether two documents have the same kind and name.
+func (doc *document) sameObject(other *document) bool {
+	return doc.meta.Name == other.meta.Name && doc.kind == other.kind
+}
+
+// find returns the document with a name, or nil. The list is sorted and has one
+// kind only.
+func find(list []*document, name schema.Name) *document {
+	i, ok := slices.BinarySearchFunc(list, name, func(doc *document, name schema.Name) int { return doc.meta.Name.Compare(name) })
+	if !ok {
+		return nil
+	}
+	return list[i]
 }

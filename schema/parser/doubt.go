@@ -57,7 +57,7 @@ func (s *doubtSettler) document(n *syntax.Node) {
 			fillItemKind(item, k)
 			s.document(item)
 		}
-	case groupOf(apiVersion) != ownGroup:
+	case groupOf(apiVersion) != schema.Group:
 		s.annotations(n.Get("metadata").Get("annotations"))
 		s.value(n, conform.Shared().Definition(k.name))
 	default:
@@ -107,7 +107,7 @@ func (s *doubtSettler) annotations(n *syntax.Node) {
 	}
 
 	for i, key := range n.Keys {
-		if n.Items[i].Doubtful && !strings.HasPrefix(key.Text, annotationPrefix) {
+		if n.Items[i].Doubtful && !strings.HasPrefix(key.Text, schema.AnnotationPrefix) {
 			s.accept(n.Items[i], syntax.String)
 		}
 	}

@@ -5,15 +5,18 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/internal/thirdparty"
 )
 
 // checkFields returns the violations of the schema and the fields without effect.
 func (f *fileParser) checkFields(n *syntax.Node, k documentKind) ([]conform.Finding, []conform.HarmlessUse) {
 	errors, harmless := f.validator.Check(k.name, n)
 	for i, x := range errors {
-		if x.Unknown && groupOf(k.apiVersion) == ownGroup {
+		if x.Unknown && groupOf(k.apiVersion) == schema.Group {
 			errors[i].Message = withUpgradeHint(x.Message)
 		}
 	}
@@ -40,11 +43,11 @@ func checkAnnotations(n *syntax.Node, known []string) (errors []conform.Finding,
 	for key, value := range n.Entries {
 		switch {
 		case slices.Contains(known, key):
-		case strings.HasPrefix(key, annotationPrefix):
+		case strings.HasPrefix(key, schema.AnnotationPrefix):
 			message := fmt.Sprintf("unknown annotation %q", key) + DidYouMean(key, known)
 			errors = append(errors, conform.Finding{At: at.Field(key), OnKey: true, Message: withUpgradeHint(message)})
-		case restrictsAccess(key, value.Text):
-			name := abbreviate(at.Field(key).Path(nil))
+		case thirdparty.RestrictsAccess(key, value.Text):
+			name := diagnose.Abbreviate(at.Field(key).Path(nil))
 			harmless = append(harmless, conform.HarmlessUse{At: at.Field(key), Name: name, Reason: unenforcedRestriction})
 		default:
 			foreign = true
@@ -63,23 +66,21 @@ func policyAnnotations(n *syntax.Node, k documentKind) []conform.Finding {
 		return nil
 	}
 
-	var found findings
+	var found diagnose.Findings
 	for key, value := range annotations.Entries {
-		if (strings.HasSuffix(key, "inbound-policy") || strings.HasSuffix(key, "/network-policy")) && restrictsAccess(key, value.Text) {
-			found.flagUnsafe(syntax.Pointer("/metadata/annotations").Field(key),
+		isPolicy := strings.HasSuffix(key, "inbound-policy") || strings.HasSuffix(key, "/network-policy")
+		if isPolicy && thirdparty.RestrictsAccess(key, value.Text) {
+			found.FlagUnsafe(syntax.Pointer("/metadata/annotations").Field(key),
 				"Poplin does not enforce this restriction; write a NetworkPolicy in its place, or remove it")
 		}
 	}
-	return found.unsafe
+	return found.Unsafe
 }
 
 const unenforcedRestriction = "Poplin does not enforce this restriction; use loadBalancerSourceRanges or a NetworkPolicy"
 
 const usedAnnotations = "only annotations that start with poplin/ are used, " +
 	"and on Services also load-balancer-source-ranges and MetalLB's loadBalancerIPs"
-
-// annotationPrefix is the prefix of the annotations that poplin uses.
-const annotationPrefix = "poplin/"
 
 // dataAnnotationPrefix is that of the annotations about a Project's data. An unknown one only warns.
 const dataAnnotationPrefix = "data.poplin/"

@@ -9,6 +9,8 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
+	"github.com/poplin-net/poplin/schema/internal/ingress"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -78,36 +80,6 @@ func (k ignoredKey) text(count int) string {
 	return "field " + k.name + " has no effect here" + reason
 }
 
-// located is the place of a finding, and how messages name it.
-type located struct {
-	syntax.Position
-	object string
-	path   string
-}
-
-// locate finds the place of a finding in its document.
-func locate(n *syntax.Node, object string, x conform.Finding) located {
-	l := located{Position: n.Find(x.At), object: object}
-	about := x.At
-	if x.OnKey {
-		about = x.At.Parent()
-		if key := n.At(about).Key(x.At.Last()); key != nil {
-			l.Position = key.Position()
-		}
-	}
-	l.path = about.Path(n)
-	return l
-}
-
-// diagnostic returns a diagnostic about the file. Its texts are safe to print,
-// also for malicious files. The source line is added when it is listed.
-func (f *parsedFile) diagnostic(s schema.Severity, l located, message string) schema.Diagnostic {
-	return schema.Diagnostic{
-		Severity: s, File: f.path, Line: l.Line, Column: l.Column, Width: max(l.Width, 1),
-		Object: abbreviate(l.object), Path: abbreviate(l.path), Message: abbreviate(message),
-	}
-}
-
 // read parses the file's text in the syntax that its name says, except for the
 // documents of foreign kinds. Like kubectl, it accepts JSON objects in a row under any name.
 func (f *parsedFile) read() ([]*syntax.Node, []foreignDocument, []syntax.Error) {
@@ -146,7 +118,8 @@ func (p *Parser) parseFile(file *parsedFile) {
 	defer func() {
 		if value := recover(); value != nil {
 			file.documents = nil
-			f.add(schema.Error, located{Position: syntax.Position{Line: 1, Column: 1, Width: 1}}, fmt.Sprintf(internalError, value))
+			start := syntax.Position{Line: 1, Column: 1, Width: 1}
+			f.add(schema.Error, diagnose.Location{Position: start}, fmt.Sprintf(internalError, value))
 		}
 	}()
 
@@ -163,17 +136,17 @@ func (p *Parser) parseFile(file *parsedFile) {
 		return
 	}
 	for _, e := range errs {
-		f.add(cmp.Or(e.Severity, schema.Error), located{Position: e.Position}, e.Message)
+		f.add(cmp.Or(e.Severity, schema.Error), diagnose.Location{Position: e.Position}, e.Message)
 	}
 	for i, n := range documents {
 		f.parse(n, i, "")
 	}
-	file.diagnostics = limit(file.diagnostics)
+	file.diagnostics = diagnose.Limit(file.diagnostics)
 	file.dependsOnMode = file.dependsOnMode || file.diagnostics.Errors() > 0
 }
 
-func (f *fileParser) add(s schema.Severity, l located, message string) {
-	f.file.diagnostics = append(f.file.diagnostics, f.file.diagnostic(s, l, message))
+func (f *fileParser) add(s schema.Severity, l diagnose.Location, message string) {
+	f.file.diagnostics = append(f.file.diagnostics, diagnose.New(s, f.file.path, l, message))
 }
 
 // parse parses one document, or the items of a List.
@@ -183,7 +156,9 @@ func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 		return
 	}
 	if reason := whyUnused(n, k); reason != "" {
-		f.ignore(ignoredKey{k.name, reason, true}, func() located { return located{Position: n.Key("kind").Position()} })
+		f.ignore(ignoredKey{k.name, reason, true}, func() diagnose.Location {
+			return diagnose.Location{Position: n.Key("kind").Position()}
+		})
 		return
 	}
 	fillNullLabels(n, k)
@@ -197,7 +172,7 @@ func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 	if k.name == "Cluster" {
 		f.file.enables |= featuresOf(n.Get("spec"))
 		f.file.enforcesByDefault = enforcesByDefault(n.Get("spec"))
-		doc.decidesNodeClients = classesWithNodeClients(n.Get("spec"))
+		doc.decidesNodeClients = ingress.ClassesWithNodeClients(n.Get("spec"))
 	}
 	if !k.isList() {
 		f.file.documents = append(f.file.documents, doc)
@@ -207,7 +182,7 @@ func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 		f.parseIngress(doc, n, errors)
 		return
 	}
-	f.addFindings(doc, n, findings{errors: errors, unsafe: policyAnnotations(n, k)})
+	f.addFindings(doc, n, diagnose.Findings{Errors: errors, Unsafe: policyAnnotations(n, k)})
 	doc.invalid = n.Damaged || len(errors) > 0
 	switch {
 	case doc.invalid:
@@ -244,11 +219,11 @@ func (f *fileParser) kind(n *syntax.Node) (documentKind, bool) {
 	}
 	at := cmp.Or(n.Key("kind"), n).Position()
 	if mistake := explainKind(apiVersion, kind, f.file.reads.features); mistake != "" {
-		if groupOf(apiVersion) == ownGroup {
+		if groupOf(apiVersion) == schema.Group {
 			mistake = withUpgradeHint(mistake)
 		}
 		object := strings.TrimSpace(kind + " " + n.Get("metadata").String("name"))
-		f.add(schema.Error, located{Position: at, object: object}, mistake)
+		f.add(schema.Error, diagnose.Location{Position: at, Object: object}, mistake)
 	} else {
 		f.addParsedForeign(foreignName(apiVersion, kind), n, at)
 	}
@@ -256,7 +231,7 @@ func (f *fileParser) kind(n *syntax.Node) (documentKind, bool) {
 }
 
 func (f *fileParser) refuse(n *syntax.Node, message string) {
-	f.add(schema.Error, located{Position: n.Position()}, message)
+	f.add(schema.Error, diagnose.Location{Position: n.Position()}, message)
 }
 
 func explainMissing(apiVersion, kind string) string {
@@ -271,19 +246,19 @@ func explainMissing(apiVersion, kind string) string {
 	return ""
 }
 
-func (f *fileParser) addFindings(doc *document, n *syntax.Node, found findings) {
+func (f *fileParser) addFindings(doc *document, n *syntax.Node, found diagnose.Findings) {
 	object := doc.object()
-	for _, x := range found.errors {
-		f.add(schema.Error, locate(n, object, x), x.Message)
+	for _, x := range found.Errors {
+		f.add(schema.Error, diagnose.Locate(n, object, x), x.Message)
 	}
-	for _, x := range found.warnings {
-		f.add(schema.Warning, locate(n, object, x), x.Message)
+	for _, x := range found.Warnings {
+		f.add(schema.Warning, diagnose.Locate(n, object, x), x.Message)
 	}
-	for _, x := range found.unsafe {
-		f.add(unsafeSeverity, locate(n, object, x), x.Message)
+	for _, x := range found.Unsafe {
+		f.add(diagnose.Unsafe, diagnose.Locate(n, object, x), x.Message)
 	}
-	for _, x := range found.unapplied {
-		f.addUnapplied(locate(n, object, x), x.Message)
+	for _, x := range found.Unapplied {
+		f.addUnapplied(diagnose.Locate(n, object, x), x.Message)
 	}
 }
 
@@ -293,8 +268,8 @@ func (f *fileParser) addHarmless(doc *document, n *syntax.Node, uses []conform.H
 			continue
 		}
 
-		f.ignore(ignoredKey{name: use.Name, reason: use.Reason}, func() located {
-			l := locate(n, doc.object(), conform.Finding{At: use.At})
+		f.ignore(ignoredKey{name: use.Name, reason: use.Reason}, func() diagnose.Location {
+			l := diagnose.Locate(n, doc.object(), conform.Finding{At: use.At})
 			if k := n.At(use.At.Parent()).Key(use.At.Last()); k != nil {
 				l.Position = k.Position()
 			}
@@ -304,7 +279,7 @@ func (f *fileParser) addHarmless(doc *document, n *syntax.Node, uses []conform.H
 }
 
 // ignore records something without effect. Only the first place is needed.
-func (f *fileParser) ignore(key ignoredKey, place func() located) {
+func (f *fileParser) ignore(key ignoredKey, place func() diagnose.Location) {
 	if found := f.file.ignored[key]; found != nil {
 		found.count++
 		return
@@ -312,13 +287,21 @@ func (f *fileParser) ignore(key ignoredKey, place func() located) {
 	if f.file.ignored == nil {
 		f.file.ignored = map[ignoredKey]*ignoredFound{}
 	}
-	f.file.ignored[key] = &ignoredFound{first: f.file.diagnostic(schema.Warning, place(), ""), count: 1}
+	f.file.ignored[key] = &ignoredFound{first: diagnose.New(schema.Warning, f.file.path, place(), ""), count: 1}
 }
 
 // convert fills in the typed document. The JSON Schema has accepted it.
 func (f *fileParser) convert(doc *document, n *syntax.Node) {
 	c := &conversion{root: n, meta: doc.meta}
 	doc.kind.converter.convert(c, doc)
-	f.addFindings(doc, n, c.findings)
-	doc.invalid = len(c.errors) > 0
+	f.addFindings(doc, n, c.Findings)
+	doc.invalid = len(c.Errors) > 0
+}
+
+// addUnapplied adds a warning about a document that does not work as it is written. It is also
+// kept for Config.Unapplied, because the diagnostics of a file are limited.
+func (f *fileParser) addUnapplied(l diagnose.Location, message string) {
+	d := diagnose.New(schema.Warning, f.file.path, l, message)
+	f.file.diagnostics = append(f.file.diagnostics, d)
+	f.file.unapplied = append(f.file.unapplied, d.WithoutSeverity())
 }

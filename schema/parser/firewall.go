@@ -38,11 +38,11 @@ func (c *conversion) firewallEntry(at syntax.Pointer, n *syntax.Node) schema.Fir
 
 		hasField = true
 		if len(n.List(field)) == 0 {
-			c.refuse(at.Field(field), "%s is empty; give it a value, remove the entry, or remove the field to allow all", field)
+			c.Refuse(at.Field(field), "%s is empty; give it a value, remove the entry, or remove the field to allow all", field)
 		}
 	}
 	if !hasField {
-		c.refuse(at, "the entry would open all ports to everybody; give it ports, protocols, from or links")
+		c.Refuse(at, "the entry would open all ports to everybody; give it ports, protocols, from or links")
 	}
 
 	out := schema.FirewallEntry{Ports: c.ports(at.Field("ports"), n.Texts("ports")), Links: n.Texts("links"), Place: c.place(n)}
@@ -62,7 +62,7 @@ func (c *conversion) firewallEntry(at syntax.Pointer, n *syntax.Node) schema.Fir
 func (c *conversion) warnOfLoopback(at syntax.Pointer, senders []netip.Prefix) {
 	for _, p := range senders {
 		if p.Addr().IsLoopback() {
-			c.warn(at, "%s needs no entry: the host itself reaches all its ports", p)
+			c.Warn(at, "%s needs no entry: the host itself reaches all its ports", p)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (c *conversion) ports(at syntax.Pointer, texts []string) []schema.Ports {
 	for i, text := range texts {
 		ports, ok := formats.ParsePorts(text)
 		if !ok {
-			c.refuse(at.Item(i), "write the port %s as a decimal number", text)
+			c.Refuse(at.Item(i), "write the port %s as a decimal number", text)
 		}
 		out = append(out, ports)
 	}
@@ -87,9 +87,9 @@ func (c *conversion) protocols(at syntax.Pointer, texts []string) []schema.Proto
 		protocol, ok := schema.ParseProtocol(text)
 		switch {
 		case !ok:
-			c.refuse(at.Item(i), "write the protocol %s as a decimal number", text)
+			c.Refuse(at.Item(i), "write the protocol %s as a decimal number", text)
 		case protocol.HasPorts():
-			c.refuse(at.Item(i), "%s has ports; list them in ports, such as 1-65535/%[1]s", protocol.Name())
+			c.Refuse(at.Item(i), "%s has ports; list them in ports, such as 1-65535/%[1]s", protocol.Name())
 		}
 		out = append(out, protocol)
 	}

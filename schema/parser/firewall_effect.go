@@ -10,11 +10,11 @@ import (
 )
 
 // firewallEffectRules finds the parts of spec.firewall that cannot close what they name.
-func (c *checker) firewallEffectRules() {
+func (c *nodeChecker) firewallEffectRules(services []*schema.Service) {
 	const setMode = `set spec.firewall.mode to audit or enforce, or to "off" to leave all ports open`
 	hasLists := func(f schema.Firewall) bool { return len(f.Allow)+len(f.Restrict) > 0 }
 
-	common := c.config.Cluster.Firewall
+	common := c.cluster.Firewall
 	modes := map[schema.FirewallMode]bool{} // of the hosts
 	if len(c.nodes) == 0 {
 		modes[common.Mode] = true
@@ -37,25 +37,25 @@ func (c *checker) firewallEffectRules() {
 			c.flagUnsafe(doc, "/spec/firewall", "the firewall is off, because it has no mode; "+setMode)
 		}
 		if mode == schema.FirewallAudit || mode == schema.FirewallEnforce {
-			c.restrictRules(doc, own.Restrict)
+			c.restrictRules(doc, own.Restrict, services)
 		}
 	}
 
 	if modes[""] && hasLists(common) {
-		c.flagUnsafe(c.cluster, "/spec/firewall",
+		c.flagUnsafe(c.clusterDoc, "/spec/firewall",
 			"the firewall is off on hosts whose Node has no mode, because the Cluster has none; "+setMode)
 	}
 	if modes[schema.FirewallAudit] || modes[schema.FirewallEnforce] {
-		c.restrictRules(c.cluster, common.Restrict)
+		c.restrictRules(c.clusterDoc, common.Restrict, services)
 	}
 }
 
 // restrictRules finds the entries of restrict that leave their port open.
-func (c *checker) restrictRules(doc *document, restrict []schema.Ports) {
+func (c *nodeChecker) restrictRules(doc *document, restrict []schema.Ports, services []*schema.Service) {
 	c.ownPortsRule(doc, restrict)
 
 	for i, p := range restrict {
-		if s := c.openLoadBalancer(p); s != nil {
+		if s := openLoadBalancer(services, p); s != nil {
 			c.flagUnsafe(doc, syntax.Pointer("/spec/firewall/restrict").Item(i),
 				"restrict does not close port %s on the load balancer of Service %s; "+
 					`list its clients in loadBalancerSourceRanges, or write [0.0.0.0/0, "::/0"] there to admit all`, p, s.Meta.Name)
@@ -65,20 +65,20 @@ func (c *checker) restrictRules(doc *document, restrict []schema.Ports) {
 
 // openLoadBalancer returns a Service that admits everybody to a port of its load balancer, or nil. It ignores ranges of
 // ports, which may include that port by the way, and port 22, which means the host's SSH.
-func (c *checker) openLoadBalancer(p schema.Ports) *schema.Service {
+func openLoadBalancer(services []*schema.Service, p schema.Ports) *schema.Service {
 	if p.First != p.Last || p.Protocol == schema.TCP && p.First == 22 {
 		return nil
 	}
 
 	isRestricted := func(port schema.ServicePort) bool { return port.Protocol == p.Protocol && port.Port == p.First }
-	return lists.First(c.config.Services, func(s *schema.Service) bool {
+	return lists.First(services, func(s *schema.Service) bool {
 		return len(s.LoadBalancerIPs) > 0 && len(s.SourceRanges) == 0 && slices.ContainsFunc(s.Ports, isRestricted)
 	})
 }
 
 // ownPortsRule finds entries in restrict that name a port of the nodes themselves. A range may include one by the way.
-func (c *checker) ownPortsRule(doc *document, restrict []schema.Ports) {
-	cluster := c.config.Cluster
+func (c *nodeChecker) ownPortsRule(doc *document, restrict []schema.Ports) {
+	cluster := c.cluster
 	own := map[schema.Protocol][]uint16{
 		schema.TCP: {cluster.Gossip.Port, cluster.Metrics.Port},
 		schema.UDP: {cluster.Gossip.Port, cluster.Overlay.Port, cluster.Overlay.WireGuardPort()},

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -43,24 +44,24 @@ func (f *fileParser) addParsedForeign(kind string, n *syntax.Node, at syntax.Pos
 func (f *fileParser) flagAppendedText(d foreignDocument) {
 	if before, _, found := bytes.Cut(d.text, []byte{0}); found {
 		at := syntax.Position{Line: d.firstLine + bytes.Count(before, newline), Column: 1, Width: 1}
-		f.add(unsafeSeverity, located{Position: at}, "text with null bytes is not read; save the file as UTF-8")
+		f.add(diagnose.Unsafe, diagnose.Location{Position: at}, "text with null bytes is not read; save the file as UTF-8")
 	}
 }
 
 // ignoreKind records a document of a foreign kind. Few kinds need its content, which is costly to read.
 func (f *fileParser) ignoreKind(kind string, at syntax.Position, content func() *yaml.Node) {
 	reason := foreignReasons[kind]
-	if _, group, _ := strings.Cut(kind, "."); group == ownGroup {
+	if _, group, _ := strings.Cut(kind, "."); group == schema.Group {
 		reason = newerKind
 	}
 	if isOtherPolicy(kind) || slices.Contains(accessRules, kind) {
 		reason = otherPolicy
 	}
 
-	key := ignoredKey{abbreviate(kind), reason, true}
+	key := ignoredKey{diagnose.Abbreviate(kind), reason, true}
 	f.file.dependsOnMode = true
 	f.file.hasPolicy = f.file.hasPolicy || mayBePolicy(key.name)
-	f.ignore(key, func() located { return located{Position: at} })
+	f.ignore(key, func() diagnose.Location { return diagnose.Location{Position: at} })
 
 	isForPolicies := reason == policiesAreOff || kind == "Namespace" || kind == "NamespaceList"
 	if isForPolicies && f.file.reads.barred.has(policyFeature) {
@@ -69,10 +70,10 @@ func (f *fileParser) ignoreKind(kind string, at syntax.Position, content func() 
 
 	if reason == otherPolicy {
 		message := fmt.Sprintf("this document restricts nothing: %s; write one, or add %s to spec.ignoreKinds of the Cluster", reason, kind)
-		place := located{Position: at, object: foreignObject(kind, content())}
+		place := diagnose.Location{Position: at, Object: foreignObject(kind, content())}
 
 		found := f.file.ignored[key]
-		found.each = append(found.each, f.file.diagnostic(unsafeSeverity, place, message))
+		found.each = append(found.each, diagnose.New(diagnose.Unsafe, f.file.path, place, message))
 	}
 }
 
@@ -81,7 +82,7 @@ func foreignObject(kind string, document *yaml.Node) string {
 	metadata := valueOf(document, "metadata")
 	name := schema.Name{Namespace: valueOf(metadata, "namespace").Value, Name: valueOf(metadata, "name").Value}
 
-	return abbreviate(strings.TrimSpace(kind + " " + strings.TrimPrefix(name.String(), "/")))
+	return diagnose.Abbreviate(strings.TrimSpace(kind + " " + strings.TrimPrefix(name.String(), "/")))
 }
 
 // foreignObjects is foreignObject for a document, or for each item of a list such as NetworkPolicyList.

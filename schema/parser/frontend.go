@@ -1,6 +1,8 @@
 package parser
 
 import (
+	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -56,11 +58,65 @@ func (c *claim) conflicts(other *claim) bool {
 	return c.doc != other.doc || !c.address.IsValid()
 }
 
+// frontendChecker knows who has which address and port: the daemon, pods and services. It gives services their automatic numbers,
+// and refuses conflicts.
+type frontendChecker struct {
+	*reporter
+	cluster *schema.Cluster
+
+	daemon   map[frontend]string // see daemonPorts
+	reserved map[frontend]string // see reservedFrontends
+
+	servicesByFrontend map[frontend][]*document
+	contested          map[frontend]bool // of servicesByFrontend, those with several services
+	assigned           bool              // assignNumbers has changed some numbers
+}
+
+// apply follows a change of the documents. nodes and specialPods are those after the change.
+func (c *frontendChecker) apply(d *changes, nodes roster, specialPods []*document) {
+	applyByKey(c.servicesByFrontend, d.services, (*document).frontends, compareDocuments)
+	for _, doc := range slices.Concat(d.services.removed, d.services.added) {
+		for _, f := range doc.frontends() {
+			if len(c.servicesByFrontend[f]) > 1 {
+				c.contested[f] = true
+			} else {
+				delete(c.contested, f)
+			}
+		}
+	}
+
+	if d.nodes.any() || c.daemon == nil {
+		c.daemon = daemonPorts(c.cluster, nodes)
+	}
+	if d.changesReserved() || c.reserved == nil {
+		c.reserved = reservedFrontends(c.daemon, specialPods)
+	}
+}
+
+// concerned returns the services that may have a new conflict after a change.
+func (c *frontendChecker) concerned(d *changes) []*document {
+	var frontends []frontend
+	for _, doc := range d.services.added {
+		frontends = append(frontends, doc.frontends()...)
+	}
+	if d.subnets.any() || d.changesReserved() {
+		frontends = slices.AppendSeq(frontends, maps.Keys(c.reserved))
+	}
+
+	var out []*document
+	for _, f := range frontends {
+		out = append(out, c.servicesByFrontend[f]...)
+	}
+	slices.SortFunc(out, compareDocuments)
+
+	return slices.Compact(out)
+}
+
 // frontendRules refuses two services with one cluster IP, node port or external
 // address and port, and services that take host ports or ports at which the daemon
 // listens: every node redirects packets to a service before a listener gets them,
 // so that nodes would no longer reach each other.
-func (c *checker) frontendRules(services []*document) {
+func (c *frontendChecker) frontendRules(services []*document) {
 	claims := map[frontend]*claim{}
 	for _, doc := range services {
 		for i := range doc.completed.claims {
@@ -83,14 +139,34 @@ func (c *checker) frontendRules(services []*document) {
 	}
 }
 
+// reservedFrontends returns the frontends that no service may have, with their users: the ports
+// of the daemon and the host ports of pods.
+func reservedFrontends(daemon map[frontend]string, specialPods []*document) map[frontend]string {
+	out := maps.Clone(daemon)
+	for _, doc := range specialPods {
+		for _, port := range doc.pod.HostPorts {
+			taken := []frontend{{protocol: port.Protocol, port: port.Port}}
+			if port.HasAddress() {
+				taken = append(taken, frontend{port.Address, port.Protocol, port.Port}, wholeAddress(port.Address))
+			}
+
+			for _, f := range taken {
+				if out[f] == "" {
+					out[f] = fmt.Sprintf("%s at %s as a host port", doc.object(), doc.meta.Place)
+				}
+			}
+		}
+	}
+	return out
+}
+
 // daemonPorts returns the frontends at which the daemon listens, on every node
 // and on the addresses of each, with what listens there. An external node has
 // no daemon, but receives packets of the overlay. The addresses of nodes are
 // included as a whole, because no service gets one automatically.
-func (c *checker) daemonPorts() map[frontend]string {
-	cluster := c.config.Cluster
+func daemonPorts(cluster *schema.Cluster, nodes roster) map[frontend]string {
 	out := daemonNodePorts(cluster)
-	for _, doc := range c.nodes {
+	for _, doc := range nodes {
 		node := doc.completed.node
 		for _, a := range append(slices.Clone(node.Addresses), node.Advertise.Addr()) {
 			if !a.IsValid() {

@@ -1,8 +1,6 @@
 package parser
 
 import (
-	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 
@@ -34,33 +32,12 @@ func (c *conversion) hostPorts(containers []*syntax.Node, out *schema.Pod) {
 		case !out.HostNetwork:
 			out.HostPorts = append(out.HostPorts, port)
 		case port.Port != port.ContainerPort:
-			c.refuse(at.Field("hostPort"), "with hostNetwork, hostPort must equal containerPort (%d)", port.ContainerPort)
+			c.Refuse(at.Field("hostPort"), "with hostNetwork, hostPort must equal containerPort (%d)", port.ContainerPort)
 		}
 	})
 }
 
 func (doc *document) hasHostPorts() bool { return len(doc.pod.HostPorts) > 0 }
-
-// reservedFrontends returns the frontends that no service may have, with their users: the ports
-// of the daemon and the host ports of pods.
-func (c *checker) reservedFrontends() map[frontend]string {
-	out := maps.Clone(c.daemon)
-	for _, doc := range c.specialPods {
-		for _, port := range doc.pod.HostPorts {
-			taken := []frontend{{protocol: port.Protocol, port: port.Port}}
-			if port.HasAddress() {
-				taken = append(taken, frontend{port.Address, port.Protocol, port.Port}, wholeAddress(port.Address))
-			}
-
-			for _, f := range taken {
-				if out[f] == "" {
-					out[f] = fmt.Sprintf("%s at %s as a host port", doc.object(), doc.meta.Place)
-				}
-			}
-		}
-	}
-	return out
-}
 
 // nodePort is a port number of one node, on any of its addresses.
 type nodePort struct {
@@ -77,12 +54,12 @@ type portUser struct {
 
 // hostPortRules refuses host ports that the daemon or another pod of the node uses. frontendRules
 // finds those that a service has.
-func (c *checker) hostPortRules() {
+func (c *podChecker) hostPortRules(config *schema.Config) {
 	users := c.hostNetworkPorts()
 	for _, doc := range c.specialPods {
 		for i, port := range doc.pod.HostPorts {
 			key := nodePort{doc.pod.NodeName, port.Protocol, port.Port}
-			if err := port.Check(c.config, doc.pod.NodeName); err != nil {
+			if err := port.Check(config, doc.pod.NodeName); err != nil {
 				c.refuse(doc, c.hostPortField(doc, i), "%v", err)
 				continue
 			}
@@ -99,14 +76,14 @@ func (c *checker) hostPortRules() {
 }
 
 // hostPortField points to the hostPort with an index in the pod's list.
-func (c *checker) hostPortField(doc *document, index int) syntax.Pointer {
+func (c *podChecker) hostPortField(doc *document, index int) syntax.Pointer {
 	var fields []syntax.Pointer
 	eachHostPort(c.read(doc).Get("spec").List("containers"), func(at syntax.Pointer, _ schema.HostPort) { fields = append(fields, at) })
 	return fields[index].Field("hostPort")
 }
 
 // hostNetworkPorts returns the ports of pods with hostNetwork. It warns of two that use one port of a node.
-func (c *checker) hostNetworkPorts() map[nodePort][]portUser {
+func (c *podChecker) hostNetworkPorts() map[nodePort][]portUser {
 	users := map[nodePort][]portUser{}
 	for _, doc := range c.specialPods {
 		if !doc.pod.HostNetwork {

@@ -29,9 +29,6 @@ type converter interface {
 // sliceGroup is the API group of EndpointSlices.
 const sliceGroup = "discovery.k8s.io"
 
-// ownGroup is the API group of Poplin's own kinds.
-const ownGroup = "poplin"
-
 // withUpgradeHint completes a message about a name that a later release may define.
 func withUpgradeHint(message string) string {
 	return message + " (if a newer release added it, upgrade Poplin)"

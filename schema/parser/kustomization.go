@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -97,8 +98,8 @@ func (f *fileParser) warnOfAdditions(k *kustomizationDocument) {
 	}
 
 	if len(names) > 0 {
-		f.addUnapplied(located{Position: first}, "Poplin does not run kustomize, so it lacks the documents that these fields add: "+
-			strings.Join(names, ", ")+"; "+useKustomizeOutput)
+		const lacks = "Poplin does not run kustomize, so it lacks the documents that these fields add: "
+		f.addUnapplied(diagnose.Location{Position: first}, lacks+strings.Join(names, ", ")+"; "+useKustomizeOutput)
 	}
 }
 

@@ -10,13 +10,13 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // kustomizationRule finds the fields of kustomizations that would change a document which Poplin uses. Poplin reads that
 // document as it is, and a patch may be what restricts it. If Poplin cannot tell what a field changes, it assumes any resource.
-func (c *checker) kustomizationRule() {
+func (c *fileChecker) kustomizationRule() {
 	reported := map[edit]bool{} // a component can be in several builds
 
 	for _, f := range c.kustomizing {
@@ -25,7 +25,7 @@ func (c *checker) kustomizationRule() {
 				continue
 			}
 
-			b := c.buildOf(k)
+			b := buildOf(k, c.all)
 			if len(b.documents) > 0 && k.unreadable.Line > 0 {
 				c.flagKustomization(k, kustomizationField{at: k.unreadable},
 					"this kustomization cannot be read, so Poplin cannot tell whether it changes "+b.documents[0].object())
@@ -45,9 +45,9 @@ type edit struct {
 }
 
 // flagEdits reports the edits of a kustomization that would change one of some documents.
-func (c *checker) flagEdits(k *kustomizationDocument, documents []*document, reported map[edit]bool) {
+func (c *fileChecker) flagEdits(k *kustomizationDocument, documents []*document, reported map[edit]bool) {
 	for i, field := range k.fields {
-		for j, doc := range c.changedBy(k, field, documents) {
+		for j, doc := range k.changedBy(field, documents, c.all) {
 			if doc == nil || reported[edit{k, i, j}] {
 				continue
 			}
@@ -70,54 +70,50 @@ func (f kustomizationField) isListOfEdits() bool {
 	return f.is("patches", "patchesStrategicMerge", "patchesJson6902", "replacements") && f.value.Kind == yaml.SequenceNode
 }
 
-func (c *checker) flagKustomization(k *kustomizationDocument, field kustomizationField, message string) {
+func (c *fileChecker) flagKustomization(k *kustomizationDocument, field kustomizationField, message string) {
 	remedy := useKustomizeOutput
 	if k.isFlux {
 		remedy = "move the change from here into that document, or add " + fluxKustomization + " to spec.ignoreKinds of the Cluster"
 	}
 
-	at := located{Position: field.at, object: "Kustomization", path: field.name}
-	c.diagnostics = append(c.diagnostics, k.file.diagnostic(unsafeSeverity, at, message+"; "+remedy))
+	at := diagnose.Location{Position: field.at, Object: "Kustomization", Path: field.name}
+	c.diagnostics = append(c.diagnostics, diagnose.New(diagnose.Unsafe, k.file.path, at, message+"; "+remedy))
 }
 
 // build is what `kustomize build` of one kustomization would start from.
 type build struct {
+	files     fileList                 // of the whole tree
 	documents []*document              // of its resources, those that Poplin uses
 	appliers  []*kustomizationDocument // the kustomization and its components
 	seen      map[*parsedFile]bool
 }
 
 // buildOf collects the resources of a kustomization. One that names none is taken to mean its whole directory.
-func (c *checker) buildOf(k *kustomizationDocument) *build {
-	b := &build{seen: map[*parsedFile]bool{}}
-	c.addResources(b, k, true)
+func buildOf(k *kustomizationDocument, files fileList) *build {
+	b := &build{files: files, seen: map[*parsedFile]bool{}}
+	b.addResources(k, true)
 
 	if k.isFlux || !k.has("resources", "bases") && !k.isComponent() {
 		dir := k.pathOf(".")
 		if k.isFlux {
-			dir = c.fluxDirectory(k)
+			dir = k.fluxDirectory(files)
 		}
 
-		c.addFiles(b, c.filesBelow(dir), false)
+		b.addFiles(files.below(dir), false)
 	}
 	return b
 }
 
-// filesBelow returns the files of a directory of the tree and of all below it.
-func (c *checker) filesBelow(dir string) []*parsedFile {
-	return lists.Filter(c.files, func(f *parsedFile) bool { return dir == "." || strings.HasPrefix(f.path, dir+"/") })
-}
-
 // fluxDirectory returns the directory of the tree that a Kustomization of Flux builds. Its path begins in the repository,
 // of which the tree may be a part. So the longest end of that path counts which the tree has, or else the whole tree.
-func (c *checker) fluxDirectory(k *kustomizationDocument) string {
+func (k *kustomizationDocument) fluxDirectory(files fileList) string {
 	i := slices.IndexFunc(k.fields, func(f kustomizationField) bool { return f.is("path") })
 	if i < 0 {
 		return "."
 	}
 
 	for dir := path.Clean(k.fields[i].value.Value); dir != ""; _, dir, _ = strings.Cut(dir, "/") {
-		if len(c.filesBelow(dir)) > 0 {
+		if len(files.below(dir)) > 0 {
 			return dir
 		}
 	}
@@ -134,7 +130,7 @@ func (k *kustomizationDocument) isComponent() bool {
 }
 
 // addResources adds the documents that a kustomization names. applies says that its fields change all documents of the build.
-func (c *checker) addResources(b *build, k *kustomizationDocument, applies bool) {
+func (b *build) addResources(k *kustomizationDocument, applies bool) {
 	if applies {
 		b.appliers = append(b.appliers, k)
 	}
@@ -145,13 +141,13 @@ func (c *checker) addResources(b *build, k *kustomizationDocument, applies bool)
 		}
 
 		for _, resource := range field.value.Content {
-			c.addFiles(b, c.resourceFiles(k.pathOf(resource.Value)), applies && field.is("components"))
+			b.addFiles(resourceFiles(b.files, k.pathOf(resource.Value)), applies && field.is("components"))
 		}
 	}
 }
 
 // addFiles adds the documents of some files, and the resources of the kustomizations among them.
-func (c *checker) addFiles(b *build, files []*parsedFile, applies bool) {
+func (b *build) addFiles(files []*parsedFile, applies bool) {
 	for _, f := range files {
 		if b.seen[f] {
 			continue
@@ -160,23 +156,23 @@ func (c *checker) addFiles(b *build, files []*parsedFile, applies bool) {
 		b.seen[f] = true
 		b.documents = append(b.documents, f.documents...)
 		for _, inner := range f.kustomizations {
-			c.addResources(b, inner, applies)
+			b.addResources(inner, applies)
 		}
 	}
 }
 
 // resourceFiles returns the file with a path, or the kustomization of the directory with that path. If Poplin does not
 // read that kustomization, for example because of .poplinignore, it returns all files of the directory.
-func (c *checker) resourceFiles(name string) []*parsedFile {
-	f := cmp.Or(c.fileAt(name), c.fileAt(path.Join(name, "kustomization.yaml")), c.fileAt(path.Join(name, "kustomization.yml")))
+func resourceFiles(files fileList, name string) []*parsedFile {
+	f := cmp.Or(files.at(name), files.at(path.Join(name, "kustomization.yaml")), files.at(path.Join(name, "kustomization.yml")))
 	if f == nil {
-		return c.filesBelow(name)
+		return files.below(name)
 	}
 	return []*parsedFile{f}
 }
 
 // changedBy returns a document that a field would change, or nil. For a list of edits it returns one for each item.
-func (c *checker) changedBy(k *kustomizationDocument, field kustomizationField, documents []*document) []*document {
+func (k *kustomizationDocument) changedBy(field kustomizationField, documents []*document, files fileList) []*document {
 	first := func(matches func(*document) bool) *document {
 		if i := slices.IndexFunc(documents, matches); i >= 0 {
 			return documents[i]
@@ -189,7 +185,7 @@ func (c *checker) changedBy(k *kustomizationDocument, field kustomizationField, 
 	case field.isListOfEdits():
 		var out []*document
 		for _, item := range field.value.Content {
-			out = append(out, first(c.targetsOf(k, cmp.Or(item.Alias, item))))
+			out = append(out, first(k.targetsOf(cmp.Or(item.Alias, item), files)))
 		}
 		return out
 	case field.is("namespace", "targetNamespace"):
@@ -212,7 +208,7 @@ var wholesaleFields = []string{
 }
 
 // targetsOf returns a test for the documents that a patch or a replacement would change.
-func (c *checker) targetsOf(k *kustomizationDocument, item *yaml.Node) func(*document) bool {
+func (k *kustomizationDocument) targetsOf(item *yaml.Node, files fileList) func(*document) bool {
 	if target := valueOf(item, "target"); len(target.Content) > 0 {
 		return matchingDocuments(valueOf(target, "kind").Value, valueOf(target, "name").Value)
 	}
@@ -226,7 +222,7 @@ func (c *checker) targetsOf(k *kustomizationDocument, item *yaml.Node) func(*doc
 	// Without a target, the text of a patch names its document. An entry is that text, or the name of its file.
 	if len(tests) == 0 {
 		content := []byte(item.Value + valueOf(item, "patch").Value)
-		if f := c.fileAt(k.pathOf(item.Value + valueOf(item, "path").Value)); f != nil {
+		if f := files.at(k.pathOf(item.Value + valueOf(item, "path").Value)); f != nil {
 			content = text.Decode(f.content)
 		}
 		tests = patchTargets(content)

@@ -17,13 +17,13 @@ func (c *conversion) mesh(spec *syntax.Node, out *schema.Cluster) {
 
 	switch {
 	case o.Backend != schema.BackendWireGuard:
-		c.refuse("/spec/overlay/mesh", "mesh requires the backend wireguard, not %s", o.Backend)
+		c.Refuse("/spec/overlay/mesh", "mesh requires the backend wireguard, not %s", o.Backend)
 	case o.Port == math.MaxUint16 || o.RelayPort() == out.Gossip.Port:
-		c.refuse("/spec/overlay/port", "mesh also needs the port after %d; choose another one", o.Port)
+		c.Refuse("/spec/overlay/port", "mesh also needs the port after %d; choose another one", o.Port)
 	}
 
 	if !gossip.Bool("nodeKeys", true) {
-		c.refuse("/spec/gossip/nodeKeys", "spec.overlay.mesh requires node keys; remove this field")
+		c.Refuse("/spec/gossip/nodeKeys", "spec.overlay.mesh requires node keys; remove this field")
 	}
 	out.NodeKeys = true
 
@@ -38,8 +38,8 @@ func mayRepeat(cluster *schema.Cluster, a netip.Addr) bool {
 }
 
 // meshRules checks that each node can be found: by its address, or through a relay.
-func (c *checker) meshRules() {
-	isMesh, relays := c.config.Cluster.Overlay.Mesh, c.config.Relays()
+func (c *nodeChecker) meshRules(relays []string) {
+	isMesh := c.cluster.Overlay.Mesh
 
 	type endpoint struct {
 		host string
@@ -50,7 +50,7 @@ func (c *checker) meshRules() {
 	for _, doc := range c.nodes {
 		n := doc.node
 		address := n.Advertise.Addr()
-		host, port := n.Endpoint(c.config.Cluster)
+		host, port := n.Endpoint(c.cluster)
 		at := endpoint{host, port}
 
 		switch other := relayAt[at]; {
@@ -69,7 +69,7 @@ func (c *checker) meshRules() {
 				host, other.object(), other.meta.Place)
 		case n.Relay:
 			relayAt[at] = doc
-			if n.AdvertiseName == "" && mayRepeat(c.config.Cluster, address) {
+			if n.AdvertiseName == "" && mayRepeat(c.cluster, address) {
 				c.warn(doc, "/spec/relay", "other sites cannot reach the private address %s; write the public one into advertise", address)
 			}
 		case host == "" && len(relays) == 0: // no error, or the last relay could not be revoked
@@ -84,10 +84,10 @@ func (c *checker) meshRules() {
 }
 
 // advertisedPortRule warns about a port in advertise that other nodes do not call; see schema.Node.Endpoint.
-func (c *checker) advertisedPortRule() {
+func (c *nodeChecker) advertisedPortRule() {
 	for _, doc := range c.nodes {
 		written := doc.node.AdvertisePort
-		_, called := doc.node.Endpoint(c.config.Cluster)
+		_, called := doc.node.Endpoint(c.cluster)
 
 		switch {
 		case written == 0 || written == called:
@@ -102,7 +102,7 @@ func (c *checker) advertisedPortRule() {
 }
 
 // meshAddressRule refuses names that give two paths one address. One mesh of 50 nodes in 2,000 has such a pair.
-func (c *checker) meshAddressRule(relays []string) {
+func (c *nodeChecker) meshAddressRule(relays []string) {
 	owners := map[netip.Addr]*document{}
 
 	for _, doc := range c.nodes {

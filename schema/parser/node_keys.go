@@ -8,8 +8,8 @@ import (
 )
 
 // nodeKeyRules checks that each node can run with spec.gossip.nodeKeys: it has a key of its own, and needs no claim.
-func (c *checker) nodeKeyRules() {
-	cluster := c.config.Cluster
+func (c *nodeChecker) nodeKeyRules() {
+	cluster := c.cluster
 	if !cluster.NodeKeys {
 		return
 	}
@@ -20,7 +20,7 @@ func (c *checker) nodeKeyRules() {
 	}
 
 	if len(c.nodes) == 0 {
-		c.refuse(c.cluster, at, "%s requires Node documents; run `poplin enroll` on each host, which prints them", field)
+		c.refuse(c.clusterDoc, at, "%s requires Node documents; run `poplin enroll` on each host, which prints them", field)
 		return
 	}
 

@@ -11,23 +11,23 @@ const maxSelected = 100_000
 
 // selectNodes adds to a change the pods of documents with a nodeSelector, one for
 // each node that matches. They are documents, too, with the place of the original.
-func (c *checker) selectNodes(d *changes) {
+func (c *podChecker) selectNodes(d *changes, nodes roster) {
 	selecting := d.pods.filter(func(doc *document) bool { return len(doc.nodeSelector) > 0 })
 	if !d.nodes.any() && !selecting.any() {
 		return
 	}
 	c.selecting = selecting.apply(c.selecting, compareDocuments)
-	nodes := labelIndex[*document]{}
-	for _, node := range c.nodes {
+	byLabel := labelIndex[*document]{}
+	for _, node := range nodes {
 		for key, value := range node.meta.Labels {
 			l := label{"", key, value}
-			nodes[l] = append(nodes[l], node)
+			byLabel[l] = append(byLabel[l], node)
 		}
 	}
 	before, matches := c.selected, 0
 	c.selected = map[*document]bool{}
 	for _, doc := range c.selecting {
-		candidates := nodes.candidates("", doc.nodeSelector)
+		candidates := byLabel.candidates("", doc.nodeSelector)
 		if matches += len(candidates); matches > maxSelected {
 			c.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Pods match more than %d nodes", maxSelected)
 			return

@@ -41,16 +41,16 @@ func automatic[T any](s *serviceCompleter, pool allocator.Pool[T], name string, 
 
 // assignNumbers assigns the automatic numbers of all services, and returns those
 // whose numbers have changed.
-func (c *checker) assignNumbers() (moved []*document) {
+func (c *frontendChecker) assignNumbers(services []*document, nodes roster) (moved []*document) {
 	assigned := c.chooseNumbers()
 	if len(assigned) == 0 && !c.assigned {
 		return nil
 	}
 	c.assigned = len(assigned) > 0
-	for _, doc := range c.services {
+	for _, doc := range services {
 		if n := assigned[doc]; !maps.Equal(n, doc.completed.numbers) {
 			doc.completed = &completed{clusterKey: doc.completed.clusterKey, numbers: n}
-			doc.completeService(c.config.Cluster, c.nodes)
+			doc.completeService(c.cluster, nodes)
 			moved = append(moved, doc)
 		}
 	}
@@ -59,7 +59,7 @@ func (c *checker) assignNumbers() (moved []*document) {
 
 // chooseNumbers returns the numbers of the services that do not get all that
 // they prefer.
-func (c *checker) chooseNumbers() map[*document]numbers {
+func (c *frontendChecker) chooseNumbers() map[*document]numbers {
 	type displaced struct {
 		doc   *document
 		index int // of the choice

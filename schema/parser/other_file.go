@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -54,7 +55,7 @@ func (f *fileParser) refuseOtherFile(documents []*syntax.Node, errs []syntax.Err
 		at, message = documents[0].Position(), fmt.Sprintf(hasNoDocuments, isNoMap+documents[0].Kind.String())
 	}
 
-	f.add(schema.Error, located{Position: at}, message)
+	f.add(schema.Error, diagnose.Location{Position: at}, message)
 	f.file.dependsOnMode = true
 	return true
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
@@ -55,8 +56,8 @@ func (p *Parser) Parse(files []schema.File) (_ *schema.Config, diagnostics schem
 	defer p.rejectOnPanic(&diagnostics)
 
 	c := p.check(files)
-	isValid := c.settleUnsafe()
-	diagnostics = c.listed()
+	isValid := c.settleUnsafe(c.config)
+	diagnostics = c.files.withSources(c.diagnostics)
 	c.texts = nil
 	if !isValid {
 		return nil, diagnostics
@@ -76,7 +77,7 @@ func (p *Parser) rejectOnPanic(diagnostics *schema.Diagnostics) {
 		return
 	}
 
-	*diagnostics = schema.Diagnostics{{Severity: schema.Error, Message: abbreviate(fmt.Sprintf(internalError, value))}}
+	*diagnostics = schema.Diagnostics{{Severity: schema.Error, Message: diagnose.Abbreviate(fmt.Sprintf(internalError, value))}}
 
 	// Without the counts, callers would take the tree for an empty one.
 	counts := schema.Counts{Files: len(p.parsed)}
@@ -94,7 +95,7 @@ func (p *Parser) check(files []schema.File) *checker {
 	}
 
 	p.checker = nil
-	if c.diagnostics.Errors() == 0 {
+	if !c.hasErrors() {
 		p.checker = c
 	}
 
@@ -107,8 +108,8 @@ func (p *Parser) check(files []schema.File) *checker {
 // checkAll checks the parsed files with a new checker.
 func (p *Parser) checkAll() *checker {
 	p.followFeatures()
-	c := &checker{files: p.parsed, config: &schema.Config{}}
-	c.check()
+	c := &checker{reporter: &reporter{}}
+	c.check(p.parsed)
 
 	return c
 }

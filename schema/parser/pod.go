@@ -3,7 +3,6 @@ package parser
 import (
 	"cmp"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -46,25 +45,25 @@ func (c *conversion) pod(spec *syntax.Node) (*schema.Pod, map[string]string) {
 	c.podDNS(spec.Get("dnsConfig"), out)
 	c.client(out)
 	if length := len(out.Namespace) + 1 + len(out.Name.Name); length > maxNamespaceFile {
-		c.refuse("/metadata/name", "namespace and name together have %d characters; the limit is %d", length-1, maxNamespaceFile-1)
+		c.Refuse("/metadata/name", "namespace and name together have %d characters; the limit is %d", length-1, maxNamespaceFile-1)
 	}
 	selector := spec.Strings("nodeSelector")
 	if out.NodeName != "" {
 		selector = nil // as in Kubernetes, where the scheduler sets nodeName
 	}
 	if len(selector) > 0 && len(out.StaticIPs) > 0 {
-		c.refuse(ipAnnotation, "not allowed with nodeSelector: only one pod can have the address")
+		c.Refuse(ipAnnotation, "not allowed with nodeSelector: only one pod can have the address")
 	}
 	if !out.HostNetwork {
 		return out, selector
 	}
 	for _, name := range []string{"poplin/ip", "poplin/subnet"} {
 		if c.meta.Annotations[name] != "" {
-			c.refuse(syntax.Pointer("/metadata/annotations").Field(name), "not allowed with hostNetwork: the pod has the node's address")
+			c.Refuse(syntax.Pointer("/metadata/annotations").Field(name), "not allowed with hostNetwork: the pod has the node's address")
 		}
 	}
 	if len(out.Sysctls) > 0 {
-		c.refuse("/spec/securityContext/sysctls", "not allowed with hostNetwork: the settings would apply to the node")
+		c.Refuse("/spec/securityContext/sysctls", "not allowed with hostNetwork: the settings would apply to the node")
 	}
 	return out, selector
 }
@@ -84,7 +83,7 @@ func (c *conversion) containers(containers []*syntax.Node, out *schema.Pod) {
 			}
 			key := schema.ContainerPort{Port: port.Port, Protocol: port.Protocol}
 			if ports[key] && container.List("ports")[j].Int("hostPort", 0) == 0 { // several host ports may lead to it
-				c.warn(at.Field("containerPort"), "duplicate port %d/%s", port.Port, port.Protocol)
+				c.Warn(at.Field("containerPort"), "duplicate port %d/%s", port.Port, port.Protocol)
 			}
 			ports[key] = true
 			out.Ports = append(out.Ports, port)
@@ -110,9 +109,9 @@ func (c *conversion) claimPortName(at syntax.Pointer, names portNames, port sche
 	_, taken := uses[port.Protocol]
 	switch {
 	case slices.Contains(slices.Collect(maps.Values(uses)), container):
-		c.refuse(at, "duplicate port name %q", port.Name)
+		c.Refuse(at, "duplicate port name %q", port.Name)
 	case taken:
-		c.warn(at, "an earlier container also has a port named %q; Services and policies use that one", port.Name)
+		c.Warn(at, "an earlier container also has a port named %q; Services and policies use that one", port.Name)
 	}
 	uses[port.Protocol] = container
 
@@ -134,7 +133,7 @@ func (c *conversion) sysctls(list []*syntax.Node, out *schema.Pod) {
 		path := sysctlPath(name)
 		at := syntax.Pointer("/spec/securityContext/sysctls").Item(i).Field("name")
 		if !strings.HasPrefix(path, "net/") {
-			c.warn(at, "%s is not set: Poplin sets only sysctls below net", name)
+			c.Warn(at, "%s is not set: Poplin sets only sysctls below net", name)
 			continue
 		}
 
@@ -142,7 +141,7 @@ func (c *conversion) sysctls(list []*syntax.Node, out *schema.Pod) {
 			out.Sysctls = make(map[string]string, len(list))
 		}
 		if _, twice := out.Sysctls[path]; twice {
-			c.refuse(at, "duplicate sysctl %s", name)
+			c.Refuse(at, "duplicate sysctl %s", name)
 		}
 		out.Sysctls[path] = s.String("value")
 	}
@@ -159,10 +158,10 @@ func (c *conversion) podDNS(config *syntax.Node, out *schema.Pod) {
 		out.DNSConfig.Options = append(out.DNSConfig.Options, schema.DNSOption{Name: o.String("name"), Value: o.String("value")})
 	}
 	if out.DNSPolicy == schema.DNSNone && len(out.DNSConfig.Nameservers) == 0 {
-		c.refuse("/spec/dnsPolicy", "dnsPolicy: None requires a nameserver in dnsConfig")
+		c.Refuse("/spec/dnsPolicy", "dnsPolicy: None requires a nameserver in dnsConfig")
 	}
 	if n := len(strings.Join(out.DNSConfig.Searches, " ")); n > maxSearches {
-		c.refuse("/spec/dnsConfig/searches", "the search list has %d characters; the limit is %d", n, maxSearches)
+		c.Refuse("/spec/dnsConfig/searches", "the search list has %d characters; the limit is %d", n, maxSearches)
 	}
 }
 
@@ -188,158 +187,3 @@ var (
 	ipAnnotation     = syntax.Pointer("/metadata/annotations").Field("poplin/ip")
 	subnetAnnotation = syntax.Pointer("/metadata/annotations").Field("poplin/subnet")
 )
-
-// staticAddressRules refuses two pods with one address.
-func (c *checker) staticAddressRules() {
-	seen := map[netip.Addr]*document{}
-	for _, doc := range c.specialPods {
-		for _, a := range doc.pod.StaticIPs {
-			if other := seen[a]; other != nil {
-				c.refuse(doc, ipAnnotation, "%s is already used by %s at %s", a, other.object(), other.meta.Place)
-				continue
-			}
-			seen[a] = doc
-		}
-	}
-}
-
-// subnetChoiceRules checks the annotations poplin/subnet and poplin/ip.
-func (c *checker) subnetChoiceRules() {
-	byName, byNode := map[string]*document{}, map[string][]*document{}
-	for _, doc := range c.subnets {
-		byName[doc.meta.Name.Name] = doc
-		byNode[doc.subnet.Node] = append(byNode[doc.subnet.Node], doc)
-	}
-	firstPod := map[*document]*document{} // by the free subnet that the pod names
-	for _, doc := range c.specialPods {
-		if doc.pod.Subnet == "" && len(doc.pod.StaticIPs) == 0 {
-			continue
-		}
-		candidates := byNode[doc.pod.NodeName]
-		if name := doc.pod.Subnet; name != "" {
-			subnet := byName[name]
-			if subnet == nil {
-				c.refuse(doc, subnetAnnotation, "Subnet %s does not exist%s", name, DidYouMean(name, slices.Collect(maps.Keys(byName))))
-				continue
-			}
-			if firstPod[subnet] == nil {
-				firstPod[subnet] = doc
-			}
-			if !c.checkSubnetChoice(doc, subnet.subnet, firstPod[subnet]) {
-				continue
-			}
-			candidates = nil
-			if subnet.subnet.Node != "" {
-				candidates = []*document{subnet}
-			}
-		}
-		for _, a := range doc.pod.StaticIPs {
-			c.checkStaticAddress(doc, a, candidates)
-		}
-	}
-}
-
-// checkSubnetChoice checks that the subnet that a pod names can be on its node.
-// A free subnet can be on one node only: that of the first pod that names it.
-func (c *checker) checkSubnetChoice(doc *document, s *schema.Subnet, first *document) bool {
-	node := doc.pod.NodeName
-	switch {
-	case s.Node != "" && s.Node != node:
-		c.refuse(doc, subnetAnnotation, "Subnet %s is pinned to %s, but the pod is on %s", s.Name.Name, s.Node, node)
-	case s.Node == "" && first.pod.NodeName != node:
-		c.refuse(doc, subnetAnnotation, "Subnet %s can only be on one node, but this pod is on %s and %s is on %s", s.Name.Name, node, first.object(), first.pod.NodeName)
-	default:
-		return true
-	}
-	return false
-}
-
-func (c *checker) checkStaticAddress(doc *document, a netip.Addr, candidates []*document) {
-	if len(candidates) == 0 {
-		c.refuse(doc, ipAnnotation, "poplin/ip requires a Subnet that is pinned to %s", doc.pod.NodeName)
-		return
-	}
-	var ranges []string
-	for _, s := range candidates {
-		for i, p := range s.subnet.CIDRs {
-			if !p.Contains(a) {
-				continue
-			}
-			switch {
-			case !usable(p, a):
-				c.refuse(doc, ipAnnotation, "%s is the network or broadcast address of %s", a, p)
-			case a == s.subnet.Gateways[i]:
-				c.refuse(doc, ipAnnotation, "%s is the gateway of %s", a, s.object())
-			case anyContains(s.subnet.Reserved, a):
-				c.refuse(doc, ipAnnotation, "%s is reserved in %s", a, s.object())
-			}
-			return
-		}
-		ranges = append(ranges, joinPrefixes(s.subnet.CIDRs))
-	}
-	c.refuse(doc, ipAnnotation, "%s is not inside a Subnet of %s (%s)", a, doc.pod.NodeName, strings.Join(ranges, ", "))
-}
-
-// capacityRules refuses more pods than the subnets have addresses for.
-func (c *checker) capacityRules() {
-	left := c.capacityLeft()
-	limits := map[string]uint64{} // by node with pinned subnets
-	free, largest := false, uint64(0)
-	for _, doc := range c.subnets {
-		n := left[doc.meta.Name.Name]
-		if doc.subnet.Node == "" {
-			free, largest = true, max(largest, n)
-			continue
-		}
-		limits[doc.subnet.Node] = min(limits[doc.subnet.Node]+min(n, 1<<61), 1<<62)
-	}
-	claimed := c.claimedCapacity()
-	if free {
-		claimed = largest
-	}
-	for node, pods := range c.config.PodsByNode {
-		limit, pinned := limits[node]
-		if !pinned {
-			limit = claimed
-		}
-		if uint64(len(pods)) <= limit {
-			continue
-		}
-		pods = slices.DeleteFunc(slices.Clone(pods), func(p *schema.Pod) bool { return p.HostNetwork || p.Subnet != "" })
-		if uint64(len(pods)) > limit {
-			doc := find(c.pods, pods[limit].Name)
-			c.refuse(doc, doc.nodeField(), "too many pods on %s: its subnets have addresses for %d", node, limit)
-		}
-	}
-}
-
-// capacityLeft returns how many pods each subnet can hold besides those that
-// name it.
-func (c *checker) capacityLeft() map[string]uint64 {
-	left := make(map[string]uint64, len(c.subnets))
-	for _, doc := range c.subnets {
-		left[doc.meta.Name.Name] = capacity(doc.subnet)
-	}
-	for _, doc := range c.specialPods {
-		name := doc.pod.Subnet
-		switch {
-		case name == "":
-		case left[name] == 0:
-			c.refuse(doc, subnetAnnotation, "too many pods in Subnet %s", name)
-		default:
-			left[name]--
-		}
-	}
-	return left
-}
-
-// claimedCapacity returns how many pods a subnet holds that a node claims.
-func (c *checker) claimedCapacity() uint64 {
-	least := ^uint64(0)
-	for _, p := range c.config.Cluster.PodCIDRs {
-		if length := subnetLength(c.config.Cluster, schema.FamilyOf(p.Addr())); p.Bits() <= length {
-			least = min(least, capacityOf(netip.PrefixFrom(p.Addr(), length)))
-		}
-	}
-	return least
-}

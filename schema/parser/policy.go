@@ -3,7 +3,6 @@ package parser
 import (
 	"maps"
 	"math"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -25,7 +24,7 @@ func (c *conversion) namespace() *schema.Namespace {
 	name := c.meta.Name.Name
 
 	if value, ok := out.Labels[schema.NamespaceNameLabel]; ok && value != name {
-		c.warn(syntax.Pointer("/metadata/labels").Field(schema.NamespaceNameLabel), "this label always has the name of the namespace, %q", name)
+		c.Warn(syntax.Pointer("/metadata/labels").Field(schema.NamespaceNameLabel), "this label always has the name of the namespace, %q", name)
 	}
 
 	if out.Labels == nil {
@@ -67,7 +66,7 @@ func (c *conversion) policy(spec *syntax.Node) *schema.NetworkPolicy {
 	c.dropUnlistedRules(&out.Egress, "Egress")
 
 	if len(types) == 0 && !out.Egress.Isolates && spec.Get("egress") != nil {
-		c.flagUnsafe("/spec/egress", "an empty list does not restrict egress; to deny it, write policyTypes: [Ingress, Egress], "+
+		c.FlagUnsafe("/spec/egress", "an empty list does not restrict egress; to deny it, write policyTypes: [Ingress, Egress], "+
 			"and to allow it, remove the list")
 	}
 
@@ -81,9 +80,9 @@ func (c *conversion) dropUnlistedRules(r *schema.PolicyRules, direction string) 
 	}
 
 	field := strings.ToLower(direction)
-	report := c.warn
+	report := c.Warn
 	if (schema.PolicyRules{Isolates: true, Rules: r.Rules}).Restricts() {
-		report = c.flagUnsafe
+		report = c.FlagUnsafe
 	}
 
 	report(syntax.Pointer("/spec").Field(field), "the %s rules have no effect, because policyTypes does not have %s; add it, or remove them",
@@ -122,69 +121,37 @@ func (c *conversion) policyPeer(n *syntax.Node, at syntax.Pointer) schema.Policy
 	}
 
 	if out.Pods != nil && out.Namespaces == nil && n.Key("namespaceSelector") != nil {
-		c.warn(at.Field("namespaceSelector"), "namespaceSelector has no value, so only pods of the policy's namespace match; "+
+		c.Warn(at.Field("namespaceSelector"), "namespaceSelector has no value, so only pods of the policy's namespace match; "+
 			"for all namespaces, write namespaceSelector: {}")
 	}
 	if out.Namespaces != nil && out.Pods == nil && n.Key("podSelector") != nil {
-		c.warn(at.Field("podSelector"), "podSelector has no value, so all pods of the selected namespaces match; "+
+		c.Warn(at.Field("podSelector"), "podSelector has no value, so all pods of the selected namespaces match; "+
 			"if that is intended, write podSelector: {}")
 	}
 
 	switch selects := out.Pods != nil || out.Namespaces != nil; {
 	case selects && out.Block != nil:
-		c.refuse(at.Field("ipBlock"), "ipBlock cannot be combined with a selector; make it an entry of its own")
+		c.Refuse(at.Field("ipBlock"), "ipBlock cannot be combined with a selector; make it an entry of its own")
 	case !selects && out.Block == nil:
-		c.refuse(at, "a peer needs podSelector, namespaceSelector or ipBlock; podSelector: {} selects all pods of the namespace")
+		c.Refuse(at, "a peer needs podSelector, namespaceSelector or ipBlock; podSelector: {} selects all pods of the namespace")
 	}
 
 	return out
 }
 
 func (c *conversion) ipBlock(n *syntax.Node, at syntax.Pointer) *schema.IPBlock {
-	out := &schema.IPBlock{CIDR: c.maskedPrefix(n.String("cidr"), at.Field("cidr"))}
+	out := &schema.IPBlock{CIDR: c.MaskedPrefix(n.String("cidr"), at.Field("cidr"))}
 
 	for i, text := range n.Texts("except") {
 		at := at.Field("except").Item(i)
-		except := c.maskedPrefix(text, at)
+		except := c.MaskedPrefix(text, at)
 		if !out.CIDR.Contains(except.Addr()) || except.Bits() <= out.CIDR.Bits() {
-			c.refuse(at, "%s must be a smaller range inside %s", text, out.CIDR)
+			c.Refuse(at, "%s must be a smaller range inside %s", text, out.CIDR)
 		}
 		out.Except = append(out.Except, except)
 	}
 
 	return out
-}
-
-// serviceBlockRule warns of egress to cluster IPs. Policies apply after the translation to an endpoint,
-// and only the DNS address is not translated.
-func (c *checker) serviceBlockRule() {
-	cluster := c.config.Cluster
-	hasClusterIPs := func(p netip.Prefix) bool {
-		isDNS := p.IsSingleIP() && slices.Contains(cluster.DNS.Addresses, p.Addr())
-		return !isDNS && isWithin(cluster.ServiceCIDRs, p)
-	}
-
-	for _, doc := range c.policies {
-		for i, rule := range doc.policy.Egress.Rules {
-			for j, peer := range rule.Peers {
-				if peer.Block != nil && hasClusterIPs(peer.Block.CIDR) {
-					c.warn(doc, syntax.Pointer("/spec/egress").Item(i).Field("to").Item(j).Field("ipBlock", "cidr"),
-						"%s is in serviceCIDRs and allows no Service, because policies see the address of the endpoint; "+
-							"select the pods of the Service instead", peer.Block.CIDR)
-				}
-			}
-		}
-	}
-}
-
-// maskedPrefix parses a range that the schema has checked. Like Kubernetes, it ignores host bits, with a warning.
-func (c *conversion) maskedPrefix(text string, at syntax.Pointer) netip.Prefix {
-	p := netip.MustParsePrefix(text)
-	if p != p.Masked() {
-		c.warn(at, "%s has host bits, and means %s; for one address, write %s/%d", text, p.Masked(), p.Addr(), p.Addr().BitLen())
-	}
-
-	return p.Masked()
 }
 
 func (c *conversion) policyPort(n *syntax.Node, at syntax.Pointer) schema.PolicyPort {
@@ -194,11 +161,11 @@ func (c *conversion) policyPort(n *syntax.Node, at syntax.Pointer) schema.Policy
 	switch {
 	case end == 0:
 	case port.Name != "":
-		c.refuse(at.Field("endPort"), "endPort needs a port number, but port is the name %q", port.Name)
+		c.Refuse(at.Field("endPort"), "endPort needs a port number, but port is the name %q", port.Name)
 	case port.Number == 0:
-		c.refuse(at.Field("endPort"), "endPort needs a port number, but port is missing")
+		c.Refuse(at.Field("endPort"), "endPort needs a port number, but port is missing")
 	case end < port.Number:
-		c.refuse(at.Field("endPort"), "endPort %d is below port %d", end, port.Number)
+		c.Refuse(at.Field("endPort"), "endPort %d is below port %d", end, port.Number)
 	}
 
 	out := schema.PolicyPort{Protocol: protocolOf(n.String("protocol")), Name: port.Name}
@@ -227,9 +194,9 @@ func (c *conversion) labelSelector(n *syntax.Node, at syntax.Pointer) schema.Lab
 
 		switch compares := r.Operator == schema.LabelIn || r.Operator == schema.LabelNotIn; {
 		case compares && len(r.Values) == 0:
-			c.refuse(at.Field("operator"), "the operator %s needs at least one entry in values", r.Operator)
+			c.Refuse(at.Field("operator"), "the operator %s needs at least one entry in values", r.Operator)
 		case !compares && len(r.Values) > 0:
-			c.refuse(at.Field("values"), "the operator %s takes no values", r.Operator)
+			c.Refuse(at.Field("values"), "the operator %s takes no values", r.Operator)
 		}
 
 		out = append(out, r)

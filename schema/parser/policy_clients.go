@@ -12,10 +12,10 @@ import (
 
 // hiddenClientRule finds ingress rules that admit the pod ranges, but not all hosts with a route to the pods.
 // A node gives such a host its own address in these ranges before the tunnel, so the rule admits the host after all.
-func (c *checker) hiddenClientRule() {
-	cluster := c.config.Cluster
+func (c *policyChecker) hiddenClientRule(nodes roster) {
+	cluster := c.cluster
 	clients := slices.Concat(cluster.ClientCIDRs, cluster.Masquerade.Exclude)
-	if len(clients) == 0 || cluster.Overlay.Port == 0 || len(c.nodes) == 1 {
+	if len(clients) == 0 || cluster.Overlay.Port == 0 || len(nodes) == 1 {
 		return
 	}
 
@@ -26,10 +26,10 @@ func (c *checker) hiddenClientRule() {
 	}
 }
 
-func (c *checker) hiddenClientsOfRule(doc *document, i int, clients []netip.Prefix) {
+func (c *policyChecker) hiddenClientsOfRule(doc *document, i int, clients []netip.Prefix) {
 	rules := doc.policy.Ingress.Rules
 	hasPods := func(peer schema.PolicyPeer) bool {
-		return peer.Block != nil && admitsSubnets(peer.Block, c.config.Cluster)
+		return peer.Block != nil && admitsSubnets(peer.Block, c.cluster)
 	}
 	if !slices.ContainsFunc(rules[i].Peers, hasPods) {
 		return
@@ -49,9 +49,9 @@ func (c *checker) hiddenClientsOfRule(doc *document, i int, clients []netip.Pref
 	}
 }
 
-func (c *checker) flagHiddenClients(doc *document, at syntax.Pointer, b *schema.IPBlock, clients []netip.Prefix) {
+func (c *policyChecker) flagHiddenClients(doc *document, at syntax.Pointer, b *schema.IPBlock, clients []netip.Prefix) {
 	remedy := "add podCIDRs to except, and admit pods with a selector"
-	if isWithin(c.config.Cluster.PodCIDRs, b.CIDR) { // an exception must be smaller than its block
+	if isWithin(c.cluster.PodCIDRs, b.CIDR) { // an exception must be smaller than its block
 		remedy = "replace this block with a selector"
 	}
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
@@ -29,31 +30,31 @@ func mayBePolicy(name string) bool {
 // if only the default has them read. Releases up to 0.5.0 accepted any content in them, so their errors are only unsafe.
 // c is the result with all documents.
 func (p *Parser) reconsiderPolicies(c *checker) *checker {
-	if c.diagnostics.Errors() == 0 || !p.features.has(policyFeature) || p.namedFeatures().has(policyFeature) {
+	if !c.hasErrors() || !p.features.has(policyFeature) || p.namedFeatures().has(policyFeature) {
 		return c
 	}
 
 	without := p.checkWithoutPolicies(func(string) bool { return true })
-	if without.diagnostics.Errors() > 0 {
+	if without.hasErrors() {
 		return without
 	}
 
 	effect := "no NetworkPolicy is enforced"
 	located, _ := filesOfErrors(c.diagnostics)
-	if others := p.checkWithoutPolicies(func(path string) bool { return located[path] }); others.diagnostics.Errors() == 0 {
+	if others := p.checkWithoutPolicies(func(path string) bool { return located[path] }); !others.hasErrors() {
 		without = others
 		effect = "the policies and Namespaces of this file are not read"
 	}
 
 	without.config.HasInvalidPolicies = true
-	for _, f := range without.files {
+	for _, f := range without.files.all {
 		without.config.BarredPolicies = append(without.config.BarredPolicies, f.barredPolicies...)
 	}
 	slices.Sort(without.config.BarredPolicies)
 
 	for _, d := range c.diagnostics {
 		if d.Severity == schema.Error {
-			d.Severity = unsafeSeverity
+			d.Severity = diagnose.Unsafe
 			d.Message += "; until this is corrected, " + effect
 			without.diagnostics = append(without.diagnostics, d)
 		}

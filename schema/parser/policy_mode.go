@@ -97,58 +97,6 @@ func fillItemKind(item *syntax.Node, list documentKind) {
 	item.AddText("kind", kind)
 }
 
-// silences reports whether ignoreKinds turns off the warning about a foreign kind. A restriction without
-// effect is dangerous, so a policy must be named: a wildcard was written with other kinds in mind.
-func (c *checker) silences(key ignoredKey) bool {
-	kind, _, _ := strings.Cut(key.name, ".")
-
-	switch key.reason {
-	case policiesAreOff:
-		// By default, a policy is unread only because of ignoreKinds, or of an error that says so.
-		isDefault := c.cluster == nil || c.cluster.cluster.NetworkPolicy == ""
-		return isDefault || c.acceptsUnenforced() || c.silent[kind] || c.silent[key.name]
-	case otherPolicy, newerKind:
-		return c.silent[key.name] || c.silent[kind] && kind != "NetworkPolicy"
-	}
-
-	return ignoredBy(c.silent, key.name)
-}
-
-// acceptsUnenforced reports whether ignoreKinds names NetworkPolicy.
-func (c *checker) acceptsUnenforced() bool { return c.silent["NetworkPolicy"] || c.silent[policyKind] }
-
-// unknownKinds returns the kinds of Poplin's group that this release does not know, and ignoreKinds does not name.
-func (c *checker) unknownKinds() []string {
-	var out []string
-	for key := range c.filesByIgnored {
-		if key.reason == newerKind && !c.silences(key) {
-			out = append(out, key.name)
-		}
-	}
-
-	slices.Sort(out)
-	return out
-}
-
-// enforcementRule counts the policies that are not enforced, and warns of those that are audited.
-// The others have the warning of a foreign kind.
-func (c *checker) enforcementRule() {
-	config := c.config
-	config.Unenforced = 0
-
-	for key, files := range c.filesByIgnored {
-		if key.reason == policiesAreOff && !c.silences(key) {
-			config.Unenforced += len(files)
-		}
-	}
-
-	if config.Cluster.NetworkPolicy == schema.PolicyAudit && len(c.policies) > 0 && !c.acceptsUnenforced() {
-		config.Unenforced = len(c.policies)
-		c.warn(c.cluster, "/spec/networkPolicy", "spec.networkPolicy is audit, so connections that the policies deny still pass "+
-			"(%s); check 'poplin status policies', then set it to enforce", schema.Plural(len(c.policies), "NetworkPolicy document"))
-	}
-}
-
 // repeats reports whether a Namespace or NetworkPolicy says the same as another one. Applications that share a namespace
 // often each bring these. Such a tree is valid while policies are off, and must stay valid when they are turned on.
 func (doc *document) repeats(other *document) bool {

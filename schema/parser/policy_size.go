@@ -63,23 +63,8 @@ func (s *policySize) exceeded() (limit int, what string) {
 	return 0, ""
 }
 
-// applyPolicies changes the lists of policies and namespaces, and refuses too many policies.
-func (c *checker) applyPolicies(d *changes) {
-	c.policies = d.policies.applyInPlace(c.policies, compareDocuments)
-	c.namespaces = d.namespaces.applyInPlace(c.namespaces, compareDocuments)
-
-	policies := convert(d.policies, func(doc *document) []*schema.NetworkPolicy { return []*schema.NetworkPolicy{doc.policy} })
-	namespaces := convert(d.namespaces, func(doc *document) []*schema.Namespace { return []*schema.Namespace{doc.namespace} })
-	c.config.Policies = policies.apply(c.config.Policies, func(a, b *schema.NetworkPolicy) int { return a.Name.Compare(b.Name) })
-	c.config.Namespaces = namespaces.apply(c.config.Namespaces, func(a, b *schema.Namespace) int { return a.Name.Compare(b.Name) })
-
-	if d.policies.any() {
-		c.policySizeRule()
-	}
-}
-
 // policySizeRule refuses the first policy, in the order of names, with which the tree exceeds a limit.
-func (c *checker) policySizeRule() {
+func (c *policyChecker) policySizeRule() {
 	var size policySize
 
 	for _, doc := range c.policies {

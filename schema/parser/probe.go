@@ -53,13 +53,13 @@ func (c *conversion) probe(at syntax.Pointer, probe *syntax.Node, ports []schema
 	if exec := probe.Get("exec"); exec != nil {
 		handlers = append(handlers, "exec")
 		out.Exec = exec.Texts("command")
-		c.warn(at.Field("exec"), "exec probes require a daemon that runs with --exec-probes; otherwise the pod is never ready")
+		c.Warn(at.Field("exec"), "exec probes require a daemon that runs with --exec-probes; otherwise the pod is never ready")
 	}
 	switch {
 	case len(handlers) == 0:
-		c.refuse(at, "a probe requires one of tcpSocket, httpGet, grpc and exec")
+		c.Refuse(at, "a probe requires one of tcpSocket, httpGet, grpc and exec")
 	case len(handlers) > 1:
-		c.refuse(at.Field(handlers[1]), "a probe can have only one of tcpSocket, httpGet, grpc and exec")
+		c.Refuse(at.Field(handlers[1]), "a probe can have only one of tcpSocket, httpGet, grpc and exec")
 	}
 	return out
 }
@@ -82,7 +82,7 @@ func (c *conversion) probePort(at syntax.Pointer, port schema.PortRef, ports []s
 			names = append(names, p.Name)
 		}
 	}
-	c.refuse(at, "the container has no TCP port named %q%s", port.Name, DidYouMean(port.Name, names))
+	c.Refuse(at, "the container has no TCP port named %q%s", port.Name, DidYouMean(port.Name, names))
 	return 0
 }
 

@@ -59,18 +59,18 @@ func (c *conversion) project(spec *syntax.Node) *projectDraft {
 	}
 
 	if !formats.IsDNSLabel(c.meta.Name.Name) {
-		c.refuse("/metadata/name", "the name of a Project cannot have a dot, because compose refuses it; use a hyphen")
+		c.Refuse("/metadata/name", "the name of a Project cannot have a dot, because compose refuses it; use a hyphen")
 	}
 	if p.ComposeName != "" && !composeProjectName().MatchString(p.ComposeName) {
-		c.refuse("/spec/composeName", "%q must have 1 to 127 characters of a-z, 0-9, - and _, and start with a letter or digit", p.ComposeName)
+		c.Refuse("/spec/composeName", "%q must have 1 to 127 characters of a-z, 0-9, - and _, and start with a letter or digit", p.ComposeName)
 	}
 
 	draft := &projectDraft{project: p, nodeName: spec.String("nodeName"), nodeSelector: spec.Strings("nodeSelector")}
 	switch {
 	case draft.nodeName == "" && draft.nodeSelector == nil:
-		c.refuse("/spec", "a Project requires nodeName or nodeSelector; nodeSelector: {} chooses all Nodes")
+		c.Refuse("/spec", "a Project requires nodeName or nodeSelector; nodeSelector: {} chooses all Nodes")
 	case draft.nodeName != "" && draft.nodeSelector != nil:
-		c.refuse("/spec/nodeSelector", "a Project cannot have both nodeName and nodeSelector; remove one")
+		c.Refuse("/spec/nodeSelector", "a Project cannot have both nodeName and nodeSelector; remove one")
 	}
 
 	return draft
@@ -83,7 +83,7 @@ func (c *conversion) projectSecrets(spec *syntax.Node) schema.ProjectSecrets {
 
 	for _, key := range lists.Without(slices.Sorted(maps.Keys(annotations)), known) {
 		if strings.HasPrefix(key, "secrets.poplin/") || strings.HasPrefix(key, "secret.poplin/") {
-			c.warn(syntax.Pointer("/metadata/annotations").Field(key), "unknown annotation %q%s", key, DidYouMean(key, known))
+			c.Warn(syntax.Pointer("/metadata/annotations").Field(key), "unknown annotation %q%s", key, DidYouMean(key, known))
 		}
 	}
 
@@ -106,9 +106,9 @@ func (c *conversion) pathBelow(at syntax.Pointer, written, parent, remedy string
 
 	switch {
 	case strings.ContainsFunc(written, unicode.IsControl) || strings.Contains(written, `\`):
-		c.refuse(at, "%q must not have backslashes or control characters", written)
+		c.Refuse(at, "%q must not have backslashes or control characters", written)
 	case first == "" || first == "." || first == "..":
-		c.refuse(at, "%q must be a relative path below %s; %s", written, parent, remedy)
+		c.Refuse(at, "%q must be a relative path below %s; %s", written, parent, remedy)
 	}
 
 	return clean
@@ -118,7 +118,7 @@ func (c *conversion) pathBelow(at syntax.Pointer, written, parent, remedy string
 func (c *conversion) composeWords(at syntax.Pointer, names []string) []string {
 	for i, name := range names {
 		if !composeWord().MatchString(name) {
-			c.refuse(at.Item(i), "%q must have only letters, digits and - _ . and must not start with a hyphen", name)
+			c.Refuse(at.Item(i), "%q must have only letters, digits and - _ . and must not start with a hyphen", name)
 		}
 	}
 
@@ -126,14 +126,14 @@ func (c *conversion) composeWords(at syntax.Pointer, names []string) []string {
 }
 
 // check chooses the nodes of the Projects, and puts these into the Config.
-func (projectConverter) check(c *checker, docs []*document) {
+func (projectConverter) check(r *reporter, config *schema.Config, docs []*document) {
 	type directory struct{ node, name string }
 	owners := map[directory]*document{}
 	var projects []*schema.Project
 
 	for _, doc := range docs {
 		draft := doc.standalone.(*projectDraft)
-		if nodes := c.nodesOfProject(doc, draft); !slices.Equal(nodes, draft.project.Nodes) {
+		if nodes := nodesOfProject(r, doc, config.Nodes); !slices.Equal(nodes, draft.project.Nodes) {
 			moved := *draft.project
 			moved.Nodes = nodes
 			draft.project = &moved
@@ -142,66 +142,68 @@ func (projectConverter) check(c *checker, docs []*document) {
 		projects = append(projects, p)
 
 		if len(owners)+len(p.Nodes) > maxSelected {
-			c.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Projects match more than %d nodes", maxSelected)
+			r.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Projects match more than %d nodes", maxSelected)
 			return
 		}
 
 		name := p.NameOnHost()
 		for _, node := range p.Nodes {
 			if first := owners[directory{node, name}]; first != nil {
-				c.refuse(doc, "/spec/composeName", "the compose name %s is already used on %s by %s at %s; give the newer one another composeName",
+				r.refuse(doc, "/spec/composeName",
+					"the compose name %s is already used on %s by %s at %s; give the newer one another composeName",
 					name, node, first.object(), first.meta.Place)
 				break
 			}
 			owners[directory{node, name}] = doc
 		}
 
-		if len(p.Pods) > 0 && !slices.Contains(c.config.Cluster.RuntimePods, schema.Docker) {
-			c.warn(doc, "/spec/pods", "the project is not deployed, because Docker's containers cannot be pods; "+
+		if len(p.Pods) > 0 && !slices.Contains(config.Cluster.RuntimePods, schema.Docker) {
+			r.warn(doc, "/spec/pods", "the project is not deployed, because Docker's containers cannot be pods; "+
 				"add docker to spec.runtimePods of the Cluster")
 		}
 	}
 
-	if !slices.Equal(c.config.Projects, projects) {
-		c.config.Projects = projects
+	if !slices.Equal(config.Projects, projects) {
+		config.Projects = projects
 	}
 }
 
 // nodesOfProject returns the sorted names of the nodes that run a Project. A Project without a node is no error,
 // because that would hold back the commit that revokes its Node.
-func (c *checker) nodesOfProject(doc *document, draft *projectDraft) []string {
+func nodesOfProject(r *reporter, doc *document, nodes []*schema.Node) []string {
+	draft := doc.standalone.(*projectDraft)
 	if draft.nodeName != "" {
-		return c.namedNodeOfProject(doc, draft.nodeName)
+		return namedNodeOfProject(r, doc, draft.nodeName, nodes)
 	}
 
 	var names []string
-	for _, n := range c.config.Nodes {
+	for _, n := range nodes {
 		if !n.External && selects(draft.nodeSelector, n.Labels) {
 			names = append(names, n.Name.Name)
 		}
 	}
 
 	switch {
-	case len(c.nodes) == 0:
-		c.warn(doc, "/spec/nodeSelector", "nodeSelector matches no Node, so no host runs the project; add Node documents, or use nodeName")
+	case len(nodes) == 0:
+		r.warn(doc, "/spec/nodeSelector", "nodeSelector matches no Node, so no host runs the project; add Node documents, or use nodeName")
 	case len(names) == 0:
-		c.warn(doc, "/spec/nodeSelector", "nodeSelector %s matches no Node with a daemon, so no host runs the project",
+		r.warn(doc, "/spec/nodeSelector", "nodeSelector %s matches no Node with a daemon, so no host runs the project",
 			schema.SelectorText(draft.nodeSelector))
 	}
 
 	return names
 }
 
-func (c *checker) namedNodeOfProject(doc *document, name string) []string {
-	switch n := find(c.nodes, schema.Name{Name: name}); {
-	case n == nil && len(c.nodes) > 0:
+func namedNodeOfProject(r *reporter, doc *document, name string, nodes []*schema.Node) []string {
+	switch n := lists.Search(nodes, schema.Name{Name: name}); {
+	case n == nil && len(nodes) > 0:
 		var known []string
-		for _, other := range c.config.Nodes {
+		for _, other := range nodes {
 			known = append(known, other.Name.Name)
 		}
-		c.warn(doc, "/spec/nodeName", "Node %s does not exist, so no host runs the project%s", name, DidYouMean(name, known))
-	case n != nil && n.node.External:
-		c.warn(doc, "/spec/nodeName", "node %s is external, so no host runs the project", name)
+		r.warn(doc, "/spec/nodeName", "Node %s does not exist, so no host runs the project%s", name, DidYouMean(name, known))
+	case n != nil && n.External:
+		r.warn(doc, "/spec/nodeName", "node %s is external, so no host runs the project", name)
 	default:
 		return []string{name}
 	}

@@ -29,7 +29,7 @@ func (p *Parser) ParseSaved(files []schema.File) (*schema.Config, schema.Diagnos
 
 	config.SkippedKinds = earlier.skipped
 	config.UnknownKinds = slices.DeleteFunc(config.UnknownKinds, func(name string) bool {
-		return slices.Contains(earlier.skipped, strings.TrimSuffix(name, "."+ownGroup))
+		return slices.Contains(earlier.skipped, strings.TrimSuffix(name, "."+schema.Group))
 	})
 	for _, d := range diagnostics {
 		if d.Severity == schema.Error {

@@ -21,7 +21,7 @@ func TestStep(t *testing.T) {
 	v := conform.Shared()
 	for kind, start := range map[string]string{
 		"Cluster": "cluster", "Subnet": "subnet", "Node": "node", "Pod": "pod", "Service": "service", "EndpointSlice": "slice", "Endpoints": "endpoints",
-		"NetworkPolicy": "policy", "Namespace": "namespace", "Ingress": "ingress", "Project": "project",
+		"NetworkPolicy": "policy", "Namespace": "namespace", "Ingress": "ingress.ingress", "Project": "project",
 	} {
 		var paths []string
 		schemaFields(v.Definition(kind), "", &paths)
@@ -49,12 +49,19 @@ func TestStep(t *testing.T) {
 	}
 }
 
-// functions is the source of the package's conversions by name.
+// functions is the source of the conversions by name. The names of those in package ingress start with "ingress.".
 type functions map[string]*ast.FuncDecl
 
 func readFunctions(t *testing.T) functions {
 	out := functions{}
-	paths, err := filepath.Glob("*.go")
+	out.read(t, "*.go", "")
+	out.read(t, "../internal/ingress/*.go", "ingress.")
+	return out
+}
+
+// read adds the conversions in the files that match a pattern, with a prefix before their names.
+func (fs functions) read(t *testing.T, pattern, prefix string) {
+	paths, err := filepath.Glob(pattern)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,11 +73,10 @@ func readFunctions(t *testing.T) functions {
 		for _, d := range file.Decls {
 			f, ok := d.(*ast.FuncDecl)
 			if ok && !strings.HasSuffix(path, "_test.go") && (f.Recv == nil || types.ExprString(f.Recv.List[0].Type) == "*conversion") {
-				out[f.Name.Name] = f
+				fs[prefix+f.Name.Name] = f
 			}
 		}
 	}
-	return out
 }
 
 // fields adds the names of the fields that a function and those that it calls read
@@ -81,6 +87,7 @@ func (fs functions) fields(name string, out, seen map[string]bool) {
 		return
 	}
 	seen[name] = true
+	prefix := strings.TrimSuffix(name, f.Name.Name)
 	ast.Inspect(f, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
@@ -88,10 +95,12 @@ func (fs functions) fields(name string, out, seen map[string]bool) {
 		}
 		switch called := call.Fun.(type) {
 		case *ast.Ident:
-			fs.fields(called.Name, out, seen)
+			fs.fields(prefix+called.Name, out, seen)
 		case *ast.SelectorExpr:
 			if x, ok := called.X.(*ast.Ident); ok && x.Name == "c" {
-				fs.fields(called.Sel.Name, out, seen)
+				fs.fields(prefix+called.Sel.Name, out, seen)
+			} else if ok && x.Name == "ingress" {
+				fs.fields("ingress."+called.Sel.Name, out, seen)
 			}
 			getters := []string{"Get", "String", "Strings", "List", "Texts", "Int", "Bool", "Port"}
 			if len(call.Args) == 0 || !slices.Contains(getters, called.Sel.Name) {

@@ -13,6 +13,8 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
+	"github.com/poplin-net/poplin/schema/internal/ingress"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -50,7 +52,7 @@ func (f *fileParser) addSecret(d foreignDocument, node *syntax.Node) {
 		return cmp.Or(nodes...), errs
 	}
 
-	s := &secretDocument{ignored: f.file.diagnostic(schema.Warning, located{Position: d.Position}, "")}
+	s := &secretDocument{ignored: diagnose.New(schema.Warning, f.file.path, diagnose.Location{Position: d.Position}, "")}
 	f.file.secrets = append(f.file.secrets, s)
 
 	s.name = sync.OnceValue(func() schema.Name {
@@ -97,18 +99,13 @@ func usersOf(n *syntax.Node) (map[string]string, error) {
 }
 
 // secretRules finds the Secrets that served Ingresses name, and sets those of the Config.
-func (c *checker) secretRules() {
-	files := c.filesByIgnored[ignoredSecrets] // has a file once for each of its Secrets
+// files has a file once for each of its Secrets.
+func (c *routeChecker) secretRules(config *schema.Config, files []*parsedFile) {
 	if len(files)+len(c.secrets) == 0 {
 		return
 	}
 
-	isNamed := map[schema.Name]bool{}
-	for _, doc := range c.ingresses {
-		if p := doc.ingress.options.Password; p != nil && c.config.Cluster.Ingress.Class(c.classOf(doc)) != nil {
-			isNamed[p.Secret] = true
-		}
-	}
+	isNamed := ingress.NamedSecrets(&c.cluster.Ingress, c.converted)
 
 	used := map[schema.Name][]*secretDocument{}
 	var unused []*secretDocument
@@ -131,35 +128,51 @@ func (c *checker) secretRules() {
 		}
 	}
 
-	c.recountSecrets(len(files), unused, hint)
+	c.recountSecrets(&config.Counts, len(files), unused, hint)
 	if maps.EqualFunc(c.secrets, used, slices.Equal) {
 		return
 	}
 
 	c.secrets = used
+	c.unusableSecrets = map[schema.Name]string{}
 	c.routesAreStale = true
-	c.config.Secrets = nil
+	config.Secrets = nil
 	for _, name := range slices.SortedFunc(maps.Keys(used), schema.Name.Compare) {
-		secret, err := used[name][0].read()
-		if err != nil || len(used[name]) > 1 {
+		secret, refusal := readSecret(name, used[name])
+		if refusal != "" {
+			c.unusableSecrets[name] = refusal
 			secret = &schema.Secret{Meta: schema.Meta{Name: name, Place: used[name][0].place()}}
 		}
-		c.config.Secrets = append(c.config.Secrets, secret)
+		config.Secrets = append(config.Secrets, secret)
 	}
 }
 
+// readSecret reads the Secret that some documents define. If it cannot be used, refusal says why.
+func readSecret(name schema.Name, found []*secretDocument) (_ *schema.Secret, refusal string) {
+	if len(found) > 1 {
+		return nil, fmt.Sprintf("Secret %s is defined at %s and at %s; remove one", name, found[0].place(), found[1].place())
+	}
+
+	secret, err := found[0].read()
+	if err != nil {
+		return nil, fmt.Sprintf("Secret %s at %s: %v", name, found[0].place(), err)
+	}
+
+	return secret, ""
+}
+
 // recountSecrets corrects the counts and the warning, which take all Secrets for ignored.
-func (c *checker) recountSecrets(total int, unused []*secretDocument, hint string) {
-	set := func(counts map[string]int, n int) {
-		if counts[secretKind] = n; n == 0 {
-			delete(counts, secretKind)
+func (c *routeChecker) recountSecrets(counts *schema.Counts, total int, unused []*secretDocument, hint string) {
+	set := func(byKind map[string]int, n int) {
+		if byKind[secretKind] = n; n == 0 {
+			delete(byKind, secretKind)
 		}
 	}
 
 	used := total - len(unused)
-	c.config.Documents += used - c.config.ByKind[secretKind]
-	set(c.config.ByKind, used)
-	set(c.config.Ignored, len(unused))
+	counts.Documents += used - counts.ByKind[secretKind]
+	set(counts.ByKind, used)
+	set(counts.Ignored, len(unused))
 
 	message := ignoredSecrets.text(total)
 	switch i := slices.IndexFunc(c.diagnostics, func(d schema.Diagnostic) bool { return d.Message == message }); {

@@ -30,16 +30,16 @@ func labelsOf(p *schema.Pod) []label {
 
 // selectorRule warns of a service whose selector matches no pod, and of named
 // target ports that none of the selected pods has.
-func (c *checker) selectorRule(doc *document, hints *selectorHints) {
+func (c *serviceChecker) selectorRule(doc *document, nodes roster, hints *selectorHints) {
 	service := doc.completed.service
 	if len(service.Selector) == 0 || service.Type == schema.ExternalName {
 		return
 	}
 	matched, missing := c.selectPods(doc)
-	if c.nodeKeyRule(doc, matched) {
+	if c.nodeKeyRule(doc, matched, nodes) {
 		return
 	}
-	if len(c.config.Cluster.RuntimePods) > 0 {
+	if len(c.cluster.RuntimePods) > 0 {
 		return // containers may match
 	}
 	if !matched {
@@ -56,7 +56,7 @@ func (c *checker) selectorRule(doc *document, hints *selectorHints) {
 // selectPods looks for the pods of a service. It returns the indices of the
 // ports whose named target port none of them has, and counts the service's
 // entries.
-func (c *checker) selectPods(doc *document) (matched bool, missing []int) {
+func (c *serviceChecker) selectPods(doc *document) (matched bool, missing []int) {
 	service := doc.completed.service
 	for i, p := range service.Ports {
 		if p.Target.Number == 0 {

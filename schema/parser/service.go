@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/ingress"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
@@ -44,7 +45,7 @@ type serviceConverter struct{}
 
 func (serviceConverter) convert(c *conversion, doc *document) {
 	doc.draft = c.service(c.root.Get("spec"))
-	doc.draft.routeRestriction = c.routeRestriction()
+	doc.draft.routeRestriction = ingress.RouteRestriction(c.root)
 }
 
 // service converts a Service, without what depends on the Cluster.
@@ -66,13 +67,13 @@ func (c *conversion) service(spec *syntax.Node) *serviceDraft {
 		policy: spec.String("ipFamilyPolicy"),
 	}
 	if !formats.IsDNSLabel(c.meta.Name.Name) {
-		c.refuse("/metadata/name", "%q must be a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", c.meta.Name.Name)
+		c.Refuse("/metadata/name", "%q must be a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", c.meta.Name.Name)
 	}
 	for _, f := range spec.Texts("ipFamilies") {
 		out.families = append(out.families, familyNamed(f))
 	}
 	if len(out.families) == 2 && out.families[0] == out.families[1] {
-		c.refuse("/spec/ipFamilies/1", "duplicate family %s", out.families[0])
+		c.Refuse("/spec/ipFamilies/1", "duplicate family %s", out.families[0])
 	}
 	if out.service.TrafficDistribution == "PreferClose" {
 		out.service.TrafficDistribution = schema.PreferSameZone
@@ -97,11 +98,11 @@ func (c *conversion) idleAnnotations(s *schema.Service) {
 	at := syntax.Pointer("/metadata/annotations")
 
 	if s.ResetsConnections && (s.Headless || s.Type == schema.ExternalName) {
-		c.warn(at.Field(connectionsAnnotation), "%s has no effect without a cluster IP: clients connect to the endpoints directly",
+		c.Warn(at.Field(connectionsAnnotation), "%s has no effect without a cluster IP: clients connect to the endpoints directly",
 			connectionsAnnotation)
 	}
 	if s.NamesContainers && !s.Headless {
-		c.warn(at.Field(dnsTargetsAnnotation), "%s has no effect without clusterIP: None", dnsTargetsAnnotation)
+		c.Warn(at.Field(dnsTargetsAnnotation), "%s has no effect without clusterIP: None", dnsTargetsAnnotation)
 	}
 }
 
@@ -111,7 +112,7 @@ const proxyNameLabel = "service.kubernetes.io/service-proxy-name"
 // otherProxy warns of a document that is meant for another proxy. Poplin uses it all the same.
 func (c *conversion) otherProxy() {
 	if _, ok := c.meta.Labels[proxyNameLabel]; ok {
-		c.warn(syntax.Pointer("/metadata/labels").Field(proxyNameLabel),
+		c.Warn(syntax.Pointer("/metadata/labels").Field(proxyNameLabel),
 			"kube-proxy ignores a document with the label %s, but Poplin uses it; remove the label or the document", proxyNameLabel)
 	}
 }
@@ -125,11 +126,11 @@ func (c *conversion) affinity(spec *syntax.Node, out *serviceDraft) {
 	case spec.String("sessionAffinity") == "ClientIP":
 		timeout := config.Get("clientIP").Int("timeoutSeconds", defaultAffinity)
 		if out.service.ConsistentHash {
-			c.refuse("/spec/sessionAffinity", "ClientIP cannot be combined with poplin/load-balancing: consistent-hash, which also keeps a client at its endpoint")
+			c.Refuse("/spec/sessionAffinity", "ClientIP cannot be combined with poplin/load-balancing: consistent-hash, which also keeps a client at its endpoint")
 		}
 		out.service.Affinity = time.Duration(timeout) * time.Second
 	case config.Get("clientIP").Get("timeoutSeconds") != nil:
-		c.warn("/spec/sessionAffinityConfig", "sessionAffinityConfig has no effect without sessionAffinity: ClientIP")
+		c.Warn("/spec/sessionAffinityConfig", "sessionAffinityConfig has no effect without sessionAffinity: ClientIP")
 	}
 }
 
@@ -141,7 +142,7 @@ func (c *conversion) clusterIPs(spec *syntax.Node, out *serviceDraft) {
 		list = []string{first}
 	}
 	if first != "" && first != list[0] {
-		c.refuse("/spec/clusterIP", "clusterIP is %s, but the first of clusterIPs is %s", first, list[0])
+		c.Refuse("/spec/clusterIP", "clusterIP is %s, but the first of clusterIPs is %s", first, list[0])
 	}
 	for i, text := range list {
 		where := at.Item(i)
@@ -150,15 +151,15 @@ func (c *conversion) clusterIPs(spec *syntax.Node, out *serviceDraft) {
 		}
 		switch {
 		case text == "None" && len(list) > 1:
-			c.refuse(where, "None cannot be combined with an address")
+			c.Refuse(where, "None cannot be combined with an address")
 		case text == "None":
 			out.service.Headless = true
 		case text == "":
-			c.refuse(where, "an address is missing")
+			c.Refuse(where, "an address is missing")
 		default:
 			a := netip.MustParseAddr(text)
 			if n := len(out.clusterIPs); n < len(out.families) && schema.FamilyOf(a) != out.families[n] {
-				c.refuse(syntax.Pointer("/spec/ipFamilies").Item(n), "the family is %s, but the cluster IP at this position is %s", out.families[n], a)
+				c.Refuse(syntax.Pointer("/spec/ipFamilies").Item(n), "the family is %s, but the cluster IP at this position is %s", out.families[n], a)
 			}
 			out.clusterIPs = append(out.clusterIPs, specifiedAddress{where, a})
 		}
@@ -167,10 +168,10 @@ func (c *conversion) clusterIPs(spec *syntax.Node, out *serviceDraft) {
 		c.onePerFamily(at, []netip.Addr{ips[0].address, ips[1].address})
 	}
 	if out.policy == "SingleStack" && (len(out.clusterIPs) > 1 || len(out.families) > 1) {
-		c.refuse("/spec/ipFamilyPolicy", "SingleStack with two families; write PreferDualStack or RequireDualStack")
+		c.Refuse("/spec/ipFamilyPolicy", "SingleStack with two families; write PreferDualStack or RequireDualStack")
 	}
 	if out.service.Headless && out.service.Type != schema.ClusterIP && out.service.Type != schema.ExternalName {
-		c.refuse("/spec/clusterIP", "a service of type %s cannot be headless", out.service.Type)
+		c.Refuse("/spec/clusterIP", "a service of type %s cannot be headless", out.service.Type)
 	}
 }
 
@@ -179,24 +180,24 @@ func (c *conversion) clusterIPs(spec *syntax.Node, out *serviceDraft) {
 func (c *conversion) externalName(spec *syntax.Node, out *serviceDraft) {
 	if out.service.Type != schema.ExternalName {
 		if out.service.ExternalName != "" {
-			c.warn("/spec/externalName", "externalName has no effect: it requires type: ExternalName, but the type is %s",
+			c.Warn("/spec/externalName", "externalName has no effect: it requires type: ExternalName, but the type is %s",
 				out.service.Type)
 			out.service.ExternalName = ""
 		}
 		return
 	}
 	if out.service.ExternalName == "" {
-		c.refuse("/spec", "type: ExternalName requires externalName")
+		c.Refuse("/spec", "type: ExternalName requires externalName")
 	}
 	if len(out.clusterIPs) > 0 {
-		c.refuse(out.clusterIPs[0].at, "a service of type ExternalName has no address")
+		c.Refuse(out.clusterIPs[0].at, "a service of type ExternalName has no address")
 	}
 }
 
 func (c *conversion) servicePorts(list []*syntax.Node, out *serviceDraft) {
 	at := syntax.Pointer("/spec/ports")
 	if len(list) == 0 && !out.service.Headless && out.service.Type != schema.ExternalName {
-		c.refuse("/spec", "a service that is not headless requires at least one port")
+		c.Refuse("/spec", "a service that is not headless requires at least one port")
 	}
 	names, ports, nodePorts := map[string]bool{}, map[frontend]bool{}, map[frontend]bool{}
 	for i, p := range list {
@@ -204,19 +205,19 @@ func (c *conversion) servicePorts(list []*syntax.Node, out *serviceDraft) {
 		here := at.Item(i)
 		switch {
 		case port.Name == "" && len(list) > 1:
-			c.refuse(here, "a port requires a name if there are several")
+			c.Refuse(here, "a port requires a name if there are several")
 		case port.Name != "" && names[port.Name]:
-			c.refuse(here.Field("name"), "duplicate port name %q", port.Name)
+			c.Refuse(here.Field("name"), "duplicate port name %q", port.Name)
 		}
 		front, node := frontend{protocol: port.Protocol, port: port.Port}, frontend{protocol: port.Protocol, port: port.NodePort}
 		if ports[front] {
-			c.refuse(here.Field("port"), "duplicate port %d/%s", port.Port, port.Protocol)
+			c.Refuse(here.Field("port"), "duplicate port %d/%s", port.Port, port.Protocol)
 		}
 		if port.NodePort != 0 && nodePorts[node] {
-			c.refuse(here.Field("nodePort"), "duplicate node port %d/%s", port.NodePort, port.Protocol)
+			c.Refuse(here.Field("nodePort"), "duplicate node port %d/%s", port.NodePort, port.Protocol)
 		}
 		if port.NodePort != 0 && (out.service.Type == schema.ClusterIP || out.service.Type == schema.ExternalName) {
-			c.refuse(here.Field("nodePort"), "nodePort requires type: NodePort or LoadBalancer, but the type is %s", out.service.Type)
+			c.Refuse(here.Field("nodePort"), "nodePort requires type: NodePort or LoadBalancer, but the type is %s", out.service.Type)
 		}
 		names[port.Name], ports[front], nodePorts[node] = true, true, true
 		out.service.Ports = append(out.service.Ports, port)
@@ -247,24 +248,24 @@ func (c *conversion) external(spec *syntax.Node, out *serviceDraft) {
 	allocate := spec.Bool("allocateLoadBalancerNodePorts", true)
 	out.nodePorts = v.Type == schema.NodePort || v.Type == schema.LoadBalancer && allocate
 	if v.ExternalLocal && (v.Type == schema.ClusterIP || v.Type == schema.ExternalName) && len(spec.List("externalIPs")) == 0 {
-		c.refuse("/spec/externalTrafficPolicy", "externalTrafficPolicy requires type: NodePort or LoadBalancer, or externalIPs")
+		c.Refuse("/spec/externalTrafficPolicy", "externalTrafficPolicy requires type: NodePort or LoadBalancer, or externalIPs")
 	}
 	if v.HealthCheckNodePort != 0 && (v.Type != schema.LoadBalancer || !v.ExternalLocal) {
-		c.refuse("/spec/healthCheckNodePort", "healthCheckNodePort requires type: LoadBalancer and externalTrafficPolicy: Local")
+		c.Refuse("/spec/healthCheckNodePort", "healthCheckNodePort requires type: LoadBalancer and externalTrafficPolicy: Local")
 	}
 	if v.Type == schema.LoadBalancer {
 		c.loadBalancer(spec, out)
 		return
 	}
 	if spec.String("loadBalancerIP") != "" {
-		c.warn("/spec/loadBalancerIP", "loadBalancerIP has no effect: it requires type: LoadBalancer, but the type is %s", v.Type)
+		c.Warn("/spec/loadBalancerIP", "loadBalancerIP has no effect: it requires type: LoadBalancer, but the type is %s", v.Type)
 	}
 	for field, written := range map[string]bool{
 		"loadBalancerClass":        spec.String("loadBalancerClass") != "",
 		"loadBalancerSourceRanges": len(v.SourceRanges) > 0 && !out.isExposed(), "allocateLoadBalancerNodePorts": !allocate,
 	} {
 		if written {
-			c.refuse(syntax.Pointer("/spec").Field(field), "%s requires type: LoadBalancer, but the type is %s", field, v.Type)
+			c.Refuse(syntax.Pointer("/spec").Field(field), "%s requires type: LoadBalancer, but the type is %s", field, v.Type)
 		}
 	}
 }
@@ -273,14 +274,14 @@ func (c *conversion) external(spec *syntax.Node, out *serviceDraft) {
 func (c *conversion) externalIPs(texts []string, out *serviceDraft) {
 	v := &out.service
 	if len(texts) > 0 && (v.Headless || v.Type == schema.ExternalName) {
-		c.warn("/spec/externalIPs", "externalIPs has no effect in a service that is headless or of type ExternalName")
+		c.Warn("/spec/externalIPs", "externalIPs has no effect in a service that is headless or of type ExternalName")
 		return
 	}
 
 	for i, a := range addresses(texts) {
 		at := syntax.Pointer("/spec/externalIPs").Item(i)
 		if slices.Contains(v.ExternalIPs, a) {
-			c.warn(at, "duplicate address %s", a)
+			c.Warn(at, "duplicate address %s", a)
 			continue
 		}
 
@@ -314,33 +315,9 @@ func (c *conversion) loadBalancer(spec *syntax.Node, out *serviceDraft) {
 			}
 		}
 	}
-	for i, ingress := range c.root.Get("status").Get("loadBalancer").List("ingress") {
-		if ip := ingress.String("ip"); ip != "" && ingress.String("ipMode") != "Proxy" {
+	for i, entry := range c.root.Get("status").Get("loadBalancer").List("ingress") {
+		if ip := entry.String("ip"); ip != "" && entry.String("ipMode") != "Proxy" {
 			add(syntax.Pointer("/status/loadBalancer/ingress").Item(i).Field("ip"), ip)
 		}
-	}
-}
-
-// serviceRules checks services with their pods and slices, and slices without a
-// service. It adds the warnings of all names.
-func (c *checker) serviceRules(names []schema.Name) {
-	diagnostics := c.diagnostics
-	hints, unused := selectorHints{pods: c.podsByLabel}, 0
-	for _, name := range names {
-		c.diagnostics = nil
-		if doc := find(c.services, name); doc != nil {
-			c.reportCompleted(doc)
-			c.selectorRule(doc, &hints)
-			c.sliceRule(doc)
-		} else if len(c.slicesByService[name]) > 0 {
-			c.unusedSliceRule(name, &unused)
-		}
-		if c.warnings[name] = c.diagnostics; c.diagnostics == nil {
-			delete(c.warnings, name)
-		}
-	}
-	c.diagnostics = diagnostics
-	for _, warnings := range c.warnings {
-		c.diagnostics = append(c.diagnostics, warnings...)
 	}
 }

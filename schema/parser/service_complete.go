@@ -34,7 +34,7 @@ func (doc *document) completeService(cluster *schema.Cluster, nodes []*document)
 	for _, ip := range s.draft.externalIPs {
 		at, a := ip.at, ip.address
 		if !anyContains(s.cluster.ExternalIPCIDRs, a) {
-			s.refuse(at, "external IP %s is in none of the Cluster's externalIPCIDRs", a)
+			s.Refuse(at, "external IP %s is in none of the Cluster's externalIPCIDRs", a)
 		}
 		s.checkExternal(at, a)
 		s.claimPorts(claim{frontend: wholeAddress(a), what: externalIPClaim, at: at})
@@ -89,11 +89,11 @@ func (s *serviceCompleter) families() {
 		return // it needs no range, and an API server writes RequireDualStack into it
 	}
 	if d.policy == "RequireDualStack" && len(have) < 2 {
-		s.refuse("/spec/ipFamilyPolicy", "RequireDualStack requires two service ranges, but the Cluster has only one, of %s", have[0])
+		s.Refuse("/spec/ipFamilyPolicy", "RequireDualStack requires two service ranges, but the Cluster has only one, of %s", have[0])
 	}
 	for i, f := range want {
 		if !slices.Contains(have, f) && i < len(d.families) {
-			s.refuse(syntax.Pointer("/spec/ipFamilies").Item(i), "the Cluster has no service range of %s", f)
+			s.Refuse(syntax.Pointer("/spec/ipFamilies").Item(i), "the Cluster has no service range of %s", f)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (s *serviceCompleter) clusterIPs() {
 			if schema.FamilyOf(p.Addr()) == family {
 				c, ok := automatic(s, allocator.ClusterIPs(p, s.cluster.DNS.Addresses), s.service.Name.String(), wholeAddress)
 				if !ok {
-					s.refuse("/metadata/name", "no cluster IP is free in %s", p)
+					s.Refuse("/metadata/name", "no cluster IP is free in %s", p)
 				}
 				s.service.ClusterIPs = append(s.service.ClusterIPs, s.add(c, clusterIPClaim, "/metadata/name").address)
 			}
@@ -120,10 +120,10 @@ func (s *serviceCompleter) clusterIPs() {
 
 func (s *serviceCompleter) checkClusterIP(ip specifiedAddress) {
 	if !anyUsable(s.cluster.ServiceCIDRs, ip.address) {
-		s.refuse(ip.at, "cluster IP %s is not an address that a service can have in %s", ip.address, joinPrefixes(s.cluster.ServiceCIDRs))
+		s.Refuse(ip.at, "cluster IP %s is not an address that a service can have in %s", ip.address, joinPrefixes(s.cluster.ServiceCIDRs))
 	}
 	if slices.Contains(s.cluster.DNS.Addresses, ip.address) && s.cluster.DNS.Enabled {
-		s.refuse(ip.at, "cluster IP %s is the address of DNS", ip.address)
+		s.Refuse(ip.at, "cluster IP %s is the address of DNS", ip.address)
 	}
 }
 
@@ -151,7 +151,7 @@ func (s *serviceCompleter) nodePorts() {
 func (s *serviceCompleter) automaticNodePort(pool allocator.Pool[uint16], name string, protocol schema.Protocol, at syntax.Pointer) uint16 {
 	c, ok := automatic(s, pool, name, func(port uint16) frontend { return frontend{protocol: protocol, port: port} })
 	if !ok {
-		s.refuse(at, "no %s node port is free in %d-%d", protocol, s.cluster.NodePortRange.First, s.cluster.NodePortRange.Last)
+		s.Refuse(at, "no %s node port is free in %d-%d", protocol, s.cluster.NodePortRange.First, s.cluster.NodePortRange.Last)
 	}
 	return s.add(c, nodePortClaim, at).port
 }
@@ -159,7 +159,7 @@ func (s *serviceCompleter) automaticNodePort(pool allocator.Pool[uint16], name s
 // nodePort claims a node port that the document specifies.
 func (s *serviceCompleter) nodePort(at syntax.Pointer, protocol schema.Protocol, port uint16) {
 	if r := s.cluster.NodePortRange; !r.Contains(port) {
-		s.refuse(at, "node port %d is outside of %d-%d", port, r.First, r.Last)
+		s.Refuse(at, "node port %d is outside of %d-%d", port, r.First, r.Last)
 	}
 	s.add(claim{frontend: frontend{protocol: protocol, port: port}}, nodePortClaim, at)
 }
@@ -176,14 +176,14 @@ func (s *serviceCompleter) claimPorts(address claim) {
 func (s *serviceCompleter) checkExternal(at syntax.Pointer, a netip.Addr) {
 	for _, p := range slices.Concat(s.cluster.PodCIDRs, s.cluster.ServiceCIDRs) {
 		if p.Contains(a) {
-			s.refuse(at, "%s is inside %s, a range of pods or services", a, p)
+			s.Refuse(at, "%s is inside %s, a range of pods or services", a, p)
 		}
 	}
 	if s.cluster.DNS.Enabled && slices.Contains(s.cluster.DNS.Addresses, a) && !anyContains(s.cluster.ServiceCIDRs, a) {
-		s.refuse(at, "%s is the address of DNS", a)
+		s.Refuse(at, "%s is the address of DNS", a)
 	}
 	if !slices.Contains(s.service.Families, schema.FamilyOf(a)) {
-		s.refuse(at, "%s is %s, but the service has no cluster IP of this family; see ipFamilies", a, schema.FamilyOf(a))
+		s.Refuse(at, "%s is %s, but the service has no cluster IP of this family; see ipFamilies", a, schema.FamilyOf(a))
 	}
 }
 
@@ -206,9 +206,9 @@ func (s *serviceCompleter) loadBalancerIPs() {
 		switch {
 		case anyContains(ranges, ip.address):
 		case !strings.HasPrefix(string(ip.at), "/status/"):
-			s.refuse(ip.at, "load-balancer address %s is in none of the Cluster's loadBalancerCIDRs", ip.address)
+			s.Refuse(ip.at, "load-balancer address %s is in none of the Cluster's loadBalancerCIDRs", ip.address)
 		case !anyContains(s.cluster.ExternalIPCIDRs, ip.address):
-			s.refuse(ip.at, "load-balancer address %s is neither in the Cluster's loadBalancerCIDRs nor in its externalIPCIDRs", ip.address)
+			s.Refuse(ip.at, "load-balancer address %s is neither in the Cluster's loadBalancerCIDRs nor in its externalIPCIDRs", ip.address)
 		}
 		s.checkExternal(ip.at, ip.address)
 		add(claim{frontend: wholeAddress(ip.address)}, ip.at)
@@ -222,12 +222,12 @@ func (s *serviceCompleter) loadBalancerIPs() {
 		if c, ok := automatic(s, pool, s.service.Name.String(), wholeAddress); ok {
 			add(c, "/metadata/name")
 		} else {
-			s.warn("/spec/type", "the load balancer stays pending: all %s addresses of loadBalancerCIDRs are in use", family)
+			s.Warn("/spec/type", "the load balancer stays pending: all %s addresses of loadBalancerCIDRs are in use", family)
 			full = true
 		}
 	}
 	if s.draft.ownLoadBalancer && len(s.service.LoadBalancerIPs) == 0 && !full {
-		s.warn("/spec/type", "the load balancer stays pending: the Cluster has no loadBalancerCIDRs for it")
+		s.Warn("/spec/type", "the load balancer stays pending: the Cluster has no loadBalancerCIDRs for it")
 	}
 }
 
@@ -243,7 +243,7 @@ func (s *serviceCompleter) sourceRanges() {
 			if family == schema.IPv6 {
 				all = "::/0"
 			}
-			s.warn(s.draft.sourceRangesAt, "no %s range: packets of %s clients are dropped; %s allows all of them", family, family, all)
+			s.Warn(s.draft.sourceRangesAt, "no %s range: packets of %s clients are dropped; %s allows all of them", family, family, all)
 		}
 	}
 }

@@ -27,9 +27,9 @@ func (c *conversion) loadBalancerZones(out *schema.Cluster) {
 
 		switch {
 		case !slices.ContainsFunc(out.LoadBalancerCIDRs, overlaps):
-			c.refuse(at, "%s has no address of loadBalancerCIDRs", n.String("range"))
+			c.Refuse(at, "%s has no address of loadBalancerCIDRs", n.String("range"))
 		case slices.ContainsFunc(out.LoadBalancerZones, func(z schema.ZonedRange) bool { return overlaps(z.Range) }):
-			c.refuse(at, "%s overlaps an earlier range; an address belongs to one site", n.String("range"))
+			c.Refuse(at, "%s overlaps an earlier range; an address belongs to one site", n.String("range"))
 		}
 
 		out.LoadBalancerZones = append(out.LoadBalancerZones, schema.ZonedRange{Range: r, Zones: n.Texts("zones")})
@@ -43,28 +43,30 @@ func (c *conversion) loadBalancerRoutedCIDRs(out *schema.Cluster) {
 		overlaps := func(o schema.AddrRange) bool { return o.Contains(r.First) || r.Contains(o.First) }
 
 		if !slices.ContainsFunc(out.LoadBalancerCIDRs, overlaps) {
-			c.refuse(routedField.Item(i), "%s has no address of loadBalancerCIDRs; list the pool in both fields", text)
+			c.Refuse(routedField.Item(i), "%s has no address of loadBalancerCIDRs; list the pool in both fields", text)
 		}
 
 		out.LoadBalancerRoutedCIDRs = append(out.LoadBalancerRoutedCIDRs, r)
 	}
 }
 
-// siteRules warns of zones and nodes that documents rely on, but that do not exist. Errors would block the revocation of a node.
-func (c *checker) siteRules() {
-	for i, bound := range c.config.Cluster.LoadBalancerZones {
+// zoneRule warns of zones of load balancers that no Node has. An error would block the revocation of a node.
+func (c *nodeChecker) zoneRule() {
+	for i, bound := range c.cluster.LoadBalancerZones {
 		for j, zone := range bound.Zones {
-			if !slices.ContainsFunc(c.config.Nodes, func(n *schema.Node) bool { return n.Labels[schema.ZoneLabel] == zone }) {
-				c.warn(c.cluster, zonesField.Item(i).Field("zones").Item(j),
+			if !slices.ContainsFunc(c.nodes, func(doc *document) bool { return doc.node.Labels[schema.ZoneLabel] == zone }) {
+				c.warn(c.clusterDoc, zonesField.Item(i).Field("zones").Item(j),
 					"no Node has the label %s: %s, so none announces %s there", schema.ZoneLabel, zone, bound.Range)
 			}
 		}
 	}
+}
 
+// throughNodeRule warns of endpoints behind a node that has no daemon. An error would block the revocation of a node.
+func (c *serviceChecker) throughNodeRule(nodes roster) {
 	for _, doc := range c.throughNodes {
 		for i, e := range doc.slices[0].Endpoints {
-			node := find(c.nodes, schema.Name{Name: e.NodeName})
-			if len(c.nodes) > 0 && (node == nil || node.node.External) {
+			if node := nodes.node(e.NodeName); len(nodes) > 0 && (node == nil || node.External) {
 				c.warn(doc, doc.endpointField(i).Field("nodeName"), "%s is unreachable: %s is no Node with a daemon", e.Address, e.NodeName)
 			}
 		}
@@ -83,7 +85,7 @@ func (doc *document) endpointField(i int) syntax.Pointer {
 }
 
 // reachRule warns of the first endpoint of a document that each site would look for in its own network.
-func (c *checker) reachRule(doc *document, service *schema.Service) {
+func (c *serviceChecker) reachRule(doc *document, service *schema.Service) {
 	if doc.isThroughNode() && service.Headless {
 		c.warn(doc, syntax.Pointer("/metadata/annotations").Field(reachAnnotation),
 			"%s has no effect: Service %s is headless, so clients connect to the endpoints' own addresses; remove its clusterIP: None",
@@ -105,6 +107,6 @@ func (c *checker) reachRule(doc *document, service *schema.Service) {
 }
 
 // isOfOneSite reports whether an address may mean another host at each site.
-func (c *checker) isOfOneSite(a netip.Addr) bool {
-	return mayRepeat(c.config.Cluster, a) && !anyContains(c.config.Cluster.PodCIDRs, a)
+func (c *serviceChecker) isOfOneSite(a netip.Addr) bool {
+	return mayRepeat(c.cluster, a) && !anyContains(c.cluster.PodCIDRs, a)
 }

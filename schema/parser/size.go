@@ -16,7 +16,7 @@ const maxEnvironment = 2000
 
 // environmentRule warns of namespaces with too many services for environment
 // variables, at the first service that is too many.
-func (c *checker) environmentRule() {
+func (c *serviceChecker) environmentRule() {
 	namespace := ""
 	for i := maxEnvironment; i < len(c.services); i += maxEnvironment { // so large a namespace has one of these
 		if namespace == c.services[i].meta.Namespace {
@@ -47,7 +47,7 @@ const maxEntries = 1_000_000
 // countEntries counts the entries of a service: one for each endpoint, times
 // its weight, on each port of each address. DNS records of headless services
 // take about as much.
-func (c *checker) countEntries(doc *document, endpoints int) {
+func (c *serviceChecker) countEntries(doc *document, endpoints int) {
 	s := doc.completed.service
 	n := endpoints * max(1, len(s.Ports)) * max(1, len(s.ClusterIPs)+len(s.LoadBalancerIPs)+len(s.ExternalIPs))
 	c.entries += n - doc.entries
@@ -55,7 +55,7 @@ func (c *checker) countEntries(doc *document, endpoints int) {
 }
 
 // entriesRule refuses services with too many entries.
-func (c *checker) entriesRule() {
+func (c *serviceChecker) entriesRule() {
 	if c.entries > maxEntries {
 		largest := slices.MaxFunc(c.services, func(a, b *document) int { return cmp.Compare(a.entries, b.entries) })
 		c.refuse(largest, "/spec/ports", "the services have more than %d endpoints, counted on each port and address and by weight; this one has %d", maxEntries, largest.entries)
@@ -69,15 +69,15 @@ const (
 )
 
 // sourceRangesRule finds too many source ranges. Release 0.5.0 had no limit, so a node can run with them.
-func (c *checker) sourceRangesRule() {
+func (c *serviceChecker) sourceRangesRule(cluster *document, all []*schema.Service) {
 	services, ranges := 0, 0
-	for _, s := range c.config.Services {
+	for _, s := range all {
 		services += min(len(s.SourceRanges), 1)
 		ranges += len(s.SourceRanges)
 	}
 
 	if services > maxRangedServices || ranges > maxServiceRanges {
-		c.flagUnsafe(c.cluster, "/kind", "%s have %d source ranges in all, and the limits are %d Services and %d ranges; combine them",
+		c.flagUnsafe(cluster, "/kind", "%s have %d source ranges in all, and the limits are %d Services and %d ranges; combine them",
 			schema.Plural(services, "Service"), ranges, maxRangedServices, maxServiceRanges)
 	}
 }

@@ -1,11 +1,9 @@
 package parser
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
@@ -26,12 +24,13 @@ var sliceKind = documentKind{apiVersion: sliceGroup + "/v1", name: "EndpointSlic
 type sliceConverter struct{}
 
 func (sliceConverter) convert(c *conversion, doc *document) {
-	doc.slices = listOf(c.slice())
-	doc.repeated = c.repeated
+	slice, repeated := c.slice()
+	doc.slices = listOf(slice)
+	doc.repeated = repeated
 }
 
-// slice converts an EndpointSlice.
-func (c *conversion) slice() schema.EndpointSlice {
+// slice converts an EndpointSlice. repeated has the indices of the endpoints that it leaves out for the address of an earlier one.
+func (c *conversion) slice() (_ schema.EndpointSlice, repeated []int) {
 	out := schema.EndpointSlice{
 		Meta:    c.meta,
 		Service: c.meta.Labels[serviceNameLabel],
@@ -45,7 +44,7 @@ func (c *conversion) slice() schema.EndpointSlice {
 		if c.root.At(at) == nil {
 			at = "/metadata"
 		}
-		c.warn(at, "not used: label %s is missing; it has the name of the Service", serviceNameLabel)
+		c.Warn(at, "not used: label %s is missing; it has the name of the Service", serviceNameLabel)
 	}
 	c.otherProxy()
 	endpoints := c.root.List("endpoints")
@@ -61,20 +60,20 @@ func (c *conversion) slice() schema.EndpointSlice {
 		if out.ThroughNode {
 			id.beside = e.NodeName
 			if e.NodeName == "" {
-				c.refuse(syntax.Pointer("/endpoints").Item(i),
+				c.Refuse(syntax.Pointer("/endpoints").Item(i),
 					"missing field %q, which %s: %s requires", "nodeName", reachAnnotation, throughNode)
 			}
 		}
 
 		if seen[id] {
-			c.warn(syntax.Pointer("/endpoints").Item(i).Field("addresses"), "duplicate address %s; only its first endpoint counts", e.Address)
-			c.repeated = append(c.repeated, i)
+			c.Warn(syntax.Pointer("/endpoints").Item(i).Field("addresses"), "duplicate address %s; only its first endpoint counts", e.Address)
+			repeated = append(repeated, i)
 			continue
 		}
 		seen[id] = true
 		out.Endpoints = append(out.Endpoints, e)
 	}
-	return out
+	return out, repeated
 }
 
 // listOf returns a list with one slice, both in one allocation. Alone, an EndpointSlice has the
@@ -109,10 +108,10 @@ func (c *conversion) sliceEndpoint(i int, n *syntax.Node, family schema.Family) 
 		what = "not " + family.String() + ", the slice's addressType"
 	}
 	if what != "" {
-		c.refuse(syntax.Pointer("/endpoints").Item(i).Field("addresses").Item(0), "%s is %s", e.Address, what)
+		c.Refuse(syntax.Pointer("/endpoints").Item(i).Field("addresses").Item(0), "%s is %s", e.Address, what)
 	}
 	if len(list) > 1 {
-		c.warn(syntax.Pointer("/endpoints").Item(i).Field("addresses").Item(1),
+		c.Warn(syntax.Pointer("/endpoints").Item(i).Field("addresses").Item(1),
 			"only the first address of an endpoint counts, as in kube-proxy; write one endpoint for each address")
 	}
 	return e
@@ -124,7 +123,7 @@ func (c *conversion) slicePorts(at syntax.Pointer, list []*syntax.Node) []schema
 	for i, p := range list {
 		name := p.String("name")
 		if names[name] {
-			c.refuse(at.Item(i), "duplicate port name %q", name)
+			c.Refuse(at.Item(i), "duplicate port name %q", name)
 		}
 		names[name] = true
 		ports = append(ports, schema.SlicePort{Name: name, Protocol: protocolOf(p.String("protocol")), Port: uint16(p.Int("port", 0))})
@@ -137,7 +136,7 @@ var endpointsKind = documentKind{apiVersion: "v1", name: "Endpoints", namespaced
 type endpointsConverter struct{}
 
 func (endpointsConverter) convert(c *conversion, doc *document) {
-	c.warn("/kind", "Endpoints is deprecated; write an EndpointSlice (discovery.k8s.io/v1)")
+	c.Warn("/kind", "Endpoints is deprecated; write an EndpointSlice (discovery.k8s.io/v1)")
 	doc.slices = c.endpoints()
 }
 
@@ -171,7 +170,7 @@ func (c *conversion) endpointAddresses(at syntax.Pointer, list []*syntax.Node, r
 	for i, n := range list {
 		a := netip.MustParseAddr(n.String("ip"))
 		if what := notUnicast(a); what != "" {
-			c.refuse(at.Item(i).Field("ip"), "%s is %s", a, what)
+			c.Refuse(at.Item(i).Field("ip"), "%s is %s", a, what)
 		}
 		out = append(out, schema.SliceEndpoint{
 			Address: a, Ready: ready, Serving: ready,
@@ -193,7 +192,7 @@ func (doc *document) checkEndpoints(c *schema.Cluster) {
 			if doc.kind.name == "EndpointSlice" {
 				at = syntax.Pointer("/endpoints").Item(doc.writtenIndex(i)).Field("addresses").Item(0)
 			}
-			doc.completed.refuse(at, "%s is a cluster IP; an endpoint cannot be one", e.Address)
+			doc.completed.Refuse(at, "%s is a cluster IP; an endpoint cannot be one", e.Address)
 		}
 	}
 }
@@ -209,26 +208,6 @@ func (doc *document) writtenIndex(i int) int {
 	return i
 }
 
-// endpointsRules refuses Endpoints and EndpointSlices of the same service.
-func (c *checker) endpointsRules(names []schema.Name) {
-	if c.config.ByKind["Endpoints"] == 0 {
-		return
-	}
-	for _, name := range names {
-		var slice *document
-		for _, doc := range c.slicesByService[name] {
-			if doc.kind.name == "EndpointSlice" {
-				slice = doc
-			}
-		}
-		for _, doc := range c.slicesByService[name] {
-			if slice != nil && doc.kind.name == "Endpoints" {
-				c.refuse(doc, "/metadata/name", "Service %s already has the %s at %s; remove the Endpoints", name, slice.object(), slice.meta.Place)
-			}
-		}
-	}
-}
-
 // serviceName returns the name of the service that an EndpointSlice or
 // Endpoints is for.
 func (doc *document) serviceName() schema.Name {
@@ -238,51 +217,6 @@ func (doc *document) serviceName() schema.Name {
 	return doc.meta.Name
 }
 
-// unusedSliceRule warns of slices of a service that does not exist.
-func (c *checker) unusedSliceRule(name schema.Name, hints *int) {
-	if name.Name == "" {
-		return // the slices have a warning about their missing label
-	}
-
-	hint := ""
-	if *hints++; *hints <= maxHints {
-		hint = DidYouMean(name.Name, c.serviceNames(name.Namespace))
-	}
-	for _, doc := range c.slicesByService[name] {
-		c.warn(doc, doc.serviceField(), "Service %s does not exist%s", name, hint)
-	}
-}
-
-// sliceRule warns of slices that a service does not use, of their ports that it
-// does not have, and of a service with neither selector nor slices.
-func (c *checker) sliceRule(doc *document) {
-	service, list := doc.completed.service, c.slicesByService[doc.meta.Name]
-	if len(service.Selector) > 0 {
-		for _, slice := range list {
-			if slice.meta.Labels[managedByLabel] != sliceManager {
-				c.warn(slice, slice.serviceField(), "not used: Service %s has a selector, so its endpoints are Pods", doc.meta.Name)
-			}
-		}
-		return
-	}
-	weights := 0
-	for _, slice := range list {
-		c.slicePortRules(slice, service)
-		c.reachRule(slice, service)
-		if _, ok := slice.meta.Labels[headlessLabel]; ok && !service.Headless {
-			c.warn(slice, syntax.Pointer("/metadata/labels").Field(headlessLabel), "kube-proxy ignores endpoints with the label %s, "+
-				"but Poplin uses them for Service %s; remove the label or the document", headlessLabel, doc.meta.Name)
-		}
-		for _, s := range slice.slices {
-			weights += len(s.Endpoints) * s.Weight
-		}
-	}
-	c.countEntries(doc, weights)
-	if service.Type != schema.ExternalName && len(list) == 0 {
-		c.warn(doc, "/metadata/name", "the service has no endpoints: it has neither a selector nor an EndpointSlice")
-	}
-}
-
 // serviceField points to the field with which a slice names its service.
 func (doc *document) serviceField() syntax.Pointer {
 	if doc.kind.name == "EndpointSlice" {
@@ -290,45 +224,3 @@ func (doc *document) serviceField() syntax.Pointer {
 	}
 	return "/metadata/name"
 }
-
-func (c *checker) serviceNames(namespace string) []string {
-	var names []string
-	for _, doc := range c.services {
-		if doc.meta.Namespace == namespace {
-			names = append(names, doc.meta.Name.Name)
-		}
-	}
-	return names
-}
-
-func (c *checker) slicePortRules(doc *document, service *schema.Service) {
-	for _, s := range doc.slices {
-		if !slices.Contains(service.Families, s.Family) && doc.kind.name == "EndpointSlice" {
-			c.warn(doc, "/addressType", "not used: Service %s has no %s address", service.Name, s.Family)
-		}
-		for i, p := range s.Ports {
-			at := syntax.Pointer("/subsets")
-			if doc.kind.name == "EndpointSlice" {
-				at = syntax.Pointer("/ports").Item(i)
-			}
-			c.slicePortRule(doc, at, p, service)
-		}
-	}
-}
-
-func (c *checker) slicePortRule(doc *document, at syntax.Pointer, p schema.SlicePort, service *schema.Service) {
-	var names []string
-	for _, q := range service.Ports {
-		if q.Name != p.Name {
-			names = append(names, nameOrNone(q.Name))
-			continue
-		}
-		if q.Protocol != p.Protocol {
-			c.warn(doc, at, "port %s is %s, but %s in Service %s", nameOrNone(p.Name), p.Protocol, q.Protocol, service.Name)
-		}
-		return
-	}
-	c.warn(doc, at, "Service %s has no port named %s, only %s", service.Name, nameOrNone(p.Name), strings.Join(names, ", "))
-}
-
-func nameOrNone(name string) string { return cmp.Or(name, `""`) }

@@ -7,8 +7,10 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/internal/thirdparty"
 )
 
 // sourceRangesKey is the annotation that came before spec.loadBalancerSourceRanges.
@@ -24,16 +26,16 @@ func (c *conversion) sourceRanges(spec *syntax.Node, out *serviceDraft) {
 	var ranges []netip.Prefix
 	out.sourceRangesAt = "/spec/loadBalancerSourceRanges"
 	for i, text := range spec.Texts("loadBalancerSourceRanges") {
-		ranges = append(ranges, c.maskedPrefix(strings.TrimSpace(text), out.sourceRangesAt.Item(i)))
+		ranges = append(ranges, c.MaskedPrefix(strings.TrimSpace(text), out.sourceRangesAt.Item(i)))
 	}
 
 	switch annotation := strings.TrimSpace(c.root.Get("metadata").Get("annotations").String(sourceRangesKey)); {
 	case annotation == "":
 	case !out.isExposed():
-		c.warn(sourceRangesAnnotation, "this annotation restricts nothing: it is for node ports, external IPs and load balancers, "+
+		c.Warn(sourceRangesAnnotation, "this annotation restricts nothing: it is for node ports, external IPs and load balancers, "+
 			"and the Service has none; NetworkPolicy restricts the clients of a cluster IP")
 	case len(ranges) > 0:
-		c.warn(sourceRangesAnnotation, "this annotation has no effect, because spec.loadBalancerSourceRanges takes precedence")
+		c.Warn(sourceRangesAnnotation, "this annotation has no effect, because spec.loadBalancerSourceRanges takes precedence")
 	default:
 		ranges = c.annotatedRanges(annotation)
 		out.sourceRangesAt = sourceRangesAnnotation
@@ -48,9 +50,6 @@ func (d *serviceDraft) isExposed() bool {
 	return d.service.Type == schema.NodePort || d.service.Type == schema.LoadBalancer || len(d.service.ExternalIPs) > 0
 }
 
-// denyingWords are in the names of the annotations that deny some clients. Source ranges cannot stand for these.
-var denyingWords = []string{"deny-rules", "deny-list", "denylist", "blacklist", "src-ranges-policy"}
-
 // foreignRestriction closes a service to the outside if it asks for a restriction that Poplin lacks, and has no source ranges
 // in its place. Templates sometimes put the annotations of clouds among the labels.
 func (c *conversion) foreignRestriction(out *serviceDraft) {
@@ -63,17 +62,17 @@ func (c *conversion) foreignRestriction(out *serviceDraft) {
 		values := metadata.Strings(field)
 
 		for _, key := range slices.Sorted(maps.Keys(values)) {
-			isForeign := key != sourceRangesKey && !strings.HasPrefix(key, annotationPrefix)
+			isForeign := key != sourceRangesKey && !strings.HasPrefix(key, schema.AnnotationPrefix)
 			if field == "labels" {
 				isForeign = strings.HasPrefix(key, "service.beta.kubernetes.io/")
 			}
-			isReplaced := len(out.service.SourceRanges) > 0 && !containsAny(key, denyingWords)
-			if !isForeign || isReplaced || !restrictsAccess(key, values[key]) {
+			isReplaced := len(out.service.SourceRanges) > 0 && !thirdparty.DeniesClients(key)
+			if !isForeign || isReplaced || !thirdparty.RestrictsAccess(key, values[key]) {
 				continue
 			}
 
-			out.service.ClosedBy = abbreviate(key)
-			c.warnUnapplied(syntax.Pointer("/metadata").Field(field, key), "Poplin lacks this restriction, so only pods and nodes reach "+
+			out.service.ClosedBy = diagnose.Abbreviate(key)
+			c.WarnUnapplied(syntax.Pointer("/metadata").Field(field, key), "Poplin lacks this restriction, so only pods and nodes reach "+
 				"the Service; remove it, and list the clients in source ranges")
 			return
 		}
@@ -105,7 +104,7 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 		switch text = strings.TrimSpace(text); {
 		case text == "":
 		case formats.IsBlock(text):
-			ranges = append(ranges, c.maskedPrefix(text, sourceRangesAnnotation))
+			ranges = append(ranges, c.MaskedPrefix(text, sourceRangesAnnotation))
 		case formats.IsIP(text):
 			a := netip.MustParseAddr(text)
 			ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))
@@ -117,55 +116,15 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 	const form = "write ranges such as 192.0.2.0/24 in spec.loadBalancerSourceRanges"
 	switch {
 	case len(ranges) == 0:
-		c.warnUnapplied(sourceRangesAnnotation, "%.60q has no valid range, so all clients of the load balancer and its node ports are dropped; "+
+		c.WarnUnapplied(sourceRangesAnnotation, "%.60q has no valid range, so all clients of the load balancer and its node ports are dropped; "+
 			form, annotation)
 		return []netip.Prefix{noClients}
 	case len(invalid) > 0:
-		c.warn(sourceRangesAnnotation, "%q is not a range, and is skipped; "+form, strings.Join(invalid, ","))
+		c.Warn(sourceRangesAnnotation, "%q is not a range, and is skipped; "+form, strings.Join(invalid, ","))
 	default:
-		c.warn(sourceRangesAnnotation, "this annotation restricts the load balancer and its node ports, "+
+		c.Warn(sourceRangesAnnotation, "this annotation restricts the load balancer and its node ports, "+
 			"but Kubernetes has replaced it; move the ranges to spec.loadBalancerSourceRanges")
 	}
 
 	return ranges
-}
-
-// restrictingWords are in the names of the annotations with which cloud providers, ingress controllers
-// and service meshes restrict access.
-var restrictingWords = []string{
-	"source-range", "sourcerange", "src-range", "whitelist", "allowlist", "allow-list", "blacklist", "denylist", "deny-",
-	"allow-rules", "allowed-", "-acl", "/acl", ".acl", "firewall", "security-group", "network-policy", "inbound-policy",
-	"-internal", "/internal", "-private", "disable-public",
-}
-
-// harmlessWords are in the names of annotations that have one of restrictingWords, but leave the public address open.
-var harmlessWords = []string{
-	"use-private-ip", "disable-private-ingress", "private-ipv4-addresses", "manage-backend-security-group", "internal-traffic-policy",
-	"firewall-managed", "emberstack.com/",
-}
-
-// restrictsAccess reports whether a foreign annotation seems to keep clients out.
-func restrictsAccess(key, value string) bool {
-	key = strings.ToLower(key)
-	value = strings.ToLower(value)
-	prefix, _, _ := strings.Cut(key, "/")
-
-	isOff := slices.Contains([]string{"", "false", "off", "no", "0", "none", "disabled", "allow", "all-unauthenticated"}, value)
-	isEverybody := slices.Contains([]string{"0.0.0.0/0", "0.0.0.0/0,::/0", "::/0,0.0.0.0/0"}, strings.ReplaceAll(value, " ", ""))
-	allowsAll := isEverybody && containsAny(key, []string{"allow", "whitelist"})
-	if isOff || allowsAll || toolPrefix().MatchString(prefix) || containsAny(key, harmlessWords) {
-		return false
-	}
-
-	// Such as aws-load-balancer-scheme: internal.
-	isInner := slices.Contains([]string{"internal", "intranet", "private", "clusterip"}, value)
-	if isInner && containsAny(key, []string{"balancer", "address-pool", "service.cilium.io/type"}) {
-		return true
-	}
-
-	return containsAny(key, restrictingWords)
-}
-
-func containsAny(s string, words []string) bool {
-	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(s, word) })
 }

@@ -42,11 +42,11 @@ func (c *conversion) subnet(spec *syntax.Node) *schema.Subnet {
 	c.onePrefixPerFamily(at, out.CIDRs)
 	for i, p := range out.CIDRs {
 		if p.Addr().BitLen()-p.Bits() < 2 {
-			c.refuse(at.Item(i), "%s is too small for a gateway and a pod; use /%d or shorter", p, p.Addr().BitLen()-2)
+			c.Refuse(at.Item(i), "%s is too small for a gateway and a pod; use /%d or shorter", p, p.Addr().BitLen()-2)
 		}
 	}
 	if out.MTU != 0 && out.MTU < minMTUIPv6 && schema.HasFamily(out.CIDRs, schema.IPv6) {
-		c.refuse("/spec/mtu", "%d is too small for IPv6, which needs %d", out.MTU, minMTUIPv6)
+		c.Refuse("/spec/mtu", "%d is too small for IPv6, which needs %d", out.MTU, minMTUIPv6)
 	}
 	c.gateways(out)
 	c.reserved(out)
@@ -71,7 +71,7 @@ func (c *conversion) gateways(out *schema.Subnet) {
 	}
 	for i, g := range written {
 		if !anyUsable(out.CIDRs, g) {
-			c.refuse(at.Item(i), "gateway %s is not an address that a host in %s can have", g, joinPrefixes(out.CIDRs))
+			c.Refuse(at.Item(i), "gateway %s is not an address that a host in %s can have", g, joinPrefixes(out.CIDRs))
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (c *conversion) reserved(out *schema.Subnet) {
 			inside = inside || p.Contains(r.First) && p.Contains(r.Last)
 		}
 		if !inside {
-			c.refuse(at.Item(i), "reserved addresses %s are not inside %s", r, joinPrefixes(out.CIDRs))
+			c.Refuse(at.Item(i), "reserved addresses %s are not inside %s", r, joinPrefixes(out.CIDRs))
 		}
 	}
 }
@@ -113,13 +113,13 @@ func joinPrefixes(list []netip.Prefix) string {
 
 // subnetRules refuses subnets that are outside of the pod ranges or overlap,
 // and bridges with two MTUs.
-func (c *checker) subnetRules() {
+func (c *nodeChecker) subnetRules() {
 	type subnet struct {
 		prefix netip.Prefix
 		doc    *document
 		at     syntax.Pointer
 	}
-	podCIDRs := c.config.Cluster.PodCIDRs
+	podCIDRs := c.cluster.PodCIDRs
 	var subnets []subnet
 	for _, doc := range c.subnets {
 		for i, p := range doc.subnet.CIDRs {
@@ -146,7 +146,7 @@ func (c *checker) subnetRules() {
 }
 
 // bridgeRules refuses two MTUs on one bridge of one node.
-func (c *checker) bridgeRules() {
+func (c *nodeChecker) bridgeRules() {
 	type bridge struct{ node, name string }
 	first := map[bridge]*document{}
 	for _, doc := range c.subnets {
@@ -166,13 +166,13 @@ func (c *checker) bridgeRules() {
 }
 
 // lengthRule warns of pod ranges from which no subnet can be claimed.
-func (c *checker) lengthRule() {
-	for i, p := range c.config.Cluster.PodCIDRs {
+func (c *nodeChecker) lengthRule() {
+	for i, p := range c.cluster.PodCIDRs {
 		family := schema.FamilyOf(p.Addr())
-		length := subnetLength(c.config.Cluster, family)
+		length := subnetLength(c.cluster, family)
 		covered := slices.ContainsFunc(c.subnets, func(doc *document) bool { return schema.HasFamily(doc.subnet.CIDRs, family) })
 		if p.Bits() > length && !covered {
-			c.warn(c.cluster, syntax.Pointer("/spec/podCIDRs").Item(i),
+			c.warn(c.clusterDoc, syntax.Pointer("/spec/podCIDRs").Item(i),
 				"no subnet of length /%d can be cut from %s; see spec.subnetLength", length, p)
 		}
 	}

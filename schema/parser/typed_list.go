@@ -16,8 +16,8 @@ var formerlyForeign = []string{"ServiceList", "PodList"}
 // reconsiderLists returns the result for a tree without the lists that ignoreKinds names,
 // or that make it invalid. c is the result with all lists.
 func (p *Parser) reconsiderLists(c *checker) *checker {
-	named := slices.DeleteFunc(slices.Clone(formerlyForeign), func(kind string) bool { return !c.silent[kind] })
-	if len(named) == 0 && c.diagnostics.Errors() == 0 {
+	named := slices.DeleteFunc(slices.Clone(formerlyForeign), func(kind string) bool { return !c.files.silent[kind] })
+	if len(named) == 0 && !c.hasErrors() {
 		return c
 	}
 
@@ -34,7 +34,7 @@ func (p *Parser) reconsiderLists(c *checker) *checker {
 	if len(named) > 0 {
 		c = p.checkWithout(named, nil)
 	}
-	if c.diagnostics.Errors() == 0 {
+	if !c.hasErrors() {
 		return c
 	}
 
@@ -48,7 +48,7 @@ func (p *Parser) reconsiderLists(c *checker) *checker {
 			continue
 		}
 
-		if without := p.checkWithout(named, paths); without.diagnostics.Errors() == 0 {
+		if without := p.checkWithout(named, paths); !without.hasErrors() {
 			warnings := asListWarnings(c.diagnostics)
 			without.diagnostics = append(without.diagnostics, warnings...)
 			for _, d := range warnings {

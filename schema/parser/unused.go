@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
@@ -34,7 +35,7 @@ func isForPodman(pod *syntax.Node) bool {
 		return false
 	}
 
-	isOwn := func(key *syntax.Node) bool { return strings.HasPrefix(key.Text, annotationPrefix) }
+	isOwn := func(key *syntax.Node) bool { return strings.HasPrefix(key.Text, schema.AnnotationPrefix) }
 	if annotations := pod.Get("metadata").Get("annotations"); annotations != nil && slices.ContainsFunc(annotations.Keys, isOwn) {
 		return false
 	}

@@ -32,11 +32,11 @@ type sign struct {
 	ended  bool      // the transfer was interrupted, so waiting does not help
 }
 
-// holds reports whether the tree may still be incomplete. written is the time of the last write to the tree.
+// counts reports whether the tree may still be incomplete. written is the time of the last write to the tree.
 //
 // A leftover counts until it is old or the tree is written again. A live transfer may stall for any time, so it needs both:
 // the receiver of a lost connection stays for hours, and must not block the next push.
-func (s sign) holds(now, written time.Time) bool {
+func (s sign) counts(now, written time.Time) bool {
 	isIdle := now.Sub(s.active).Abs() >= abandonAfter
 	isOvertaken := written.Sub(s.active) > overtakeMargin
 
@@ -98,7 +98,7 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 	for _, r := range slices.SortedFunc(maps.Keys(t.active), func(a, b receiver) int { return a.pid - b.pid }) {
 		what := fmt.Sprintf("rsync runs as process %d; if it hangs, push again, and then end it", r.pid)
 		process := sign{what: what, active: t.active[r], alive: true}
-		if process.holds(now, written) {
+		if process.counts(now, written) {
 			t.firstFile = time.Time{}
 			return &process
 		}
@@ -110,7 +110,7 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 	}
 
 	for file := range temporaryFiles(s, !isComplete) {
-		if !file.holds(now, written) || (!file.alive && file.active.Before(t.dismissed)) {
+		if !file.counts(now, written) || (!file.alive && file.active.Before(t.dismissed)) {
 			continue
 		}
 
