@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 )
 
 // cluster is a lab with its own directory of documents.

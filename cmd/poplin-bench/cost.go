@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 

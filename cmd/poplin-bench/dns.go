@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 )
 
 //go:embed unbound.conf

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 )
 
 // firewallEntries is the length of spec.firewall.allow. Each entry has its own range, and every other one its own port.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/browser"
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 )
 
 // The cluster of the benchmark policy has one real node. Its peers only gossip.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 )
 
 // byAgent is the only column of sync.

@@ -54,7 +54,7 @@ func TestLinkedPackages(t *testing.T) {
 	t.Parallel()
 	for program, banned := range map[string][]string{
 		"../poplin": {"certmagic", "acmez", "cmd/poplin-ingress", "shoutrrr", "cmd/poplin-notify"},
-		".":         {"cmd/poplin/daemon", "schema/parser", "prometheus", "cobra"},
+		".":         {"cmd/poplin/internal/daemon", "schema/parser", "prometheus", "cobra"},
 	} {
 		linked, err := exec.Command("go", "list", "-deps", program).Output()
 		must(t, err)

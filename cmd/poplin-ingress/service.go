@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/supervisor"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/certificates"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/external"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/proxy"
-	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
+	"github.com/poplin-net/poplin/cmd/internal/supervisor"
 )
 
 // sockets are the listeners of a proxy. systemd keeps them open during a restart, so new connections wait for the next

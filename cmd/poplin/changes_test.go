@@ -15,9 +15,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/schema/source"
@@ -98,11 +99,13 @@ func (c *changer) change(ctx context.Context, command string) (operations int, e
 	if err != nil {
 		return 0, err
 	}
-	before, plans := map[string]api.State{}, map[string]api.Plan{}
+	before, plans := map[string]plan.State{}, map[string]api.Plan{}
 	for name, node := range c.nodes {
-		if before[name], err = node.State(ctx); err != nil {
+		var state plan.State
+		if err := node.State(ctx, &state); err != nil {
 			return 0, fmt.Errorf("%s: %w", name, err)
 		}
+		before[name] = state
 		if plans[name], err = node.Plan(ctx, &api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files}); err != nil {
 			return 0, fmt.Errorf("%s: %w", name, err)
 		}
@@ -118,8 +121,8 @@ func (c *changer) change(ctx context.Context, command string) (operations int, e
 	}
 	errs = append(errs, c.settle(ctx, tree.Digest))
 	for name, node := range c.nodes {
-		after, err := node.State(ctx)
-		if err != nil {
+		var after plan.State
+		if err := node.State(ctx, &after); err != nil {
 			return 0, fmt.Errorf("%s: %w", name, err)
 		}
 		happened := reconciler.Diff(before[name].Observed.State, after.Observed.State)

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 	"github.com/poplin-net/poplin/reconciler/nft/churntest"
 )
 

@@ -10,8 +10,9 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/daemon"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/daemon"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -62,10 +63,11 @@ func loadExample(t *testing.T, dir string) ([]schema.File, *schema.Config) {
 
 // stateOfExample returns the state of a node without any objects. Every node
 // without a pinned subnet has claimed one.
-func stateOfExample(config *schema.Config, self *schema.Node) api.State {
-	in := planner.Inputs{Gossip: true, Host: compile.Host{Node: self.Name.Name, RunDir: "/run/poplin", BridgeNetfilter: true, Underlay: compile.Underlay{
-		Link: "eth0", Addresses: self.Addresses, MTU: 1500, OnLink: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
-	}}}
+func stateOfExample(config *schema.Config, self *schema.Node) plan.State {
+	in := round.Inputs{Gossip: true,
+		Host: compile.Host{Node: self.Name.Name, RunDir: "/run/poplin", BridgeNetfilter: true, Underlay: compile.Underlay{
+			Link: "eth0", Addresses: self.Addresses, MTU: 1500, OnLink: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
+		}}}
 	if len(self.Addresses) == 0 {
 		in.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
 	}
@@ -89,7 +91,7 @@ func stateOfExample(config *schema.Config, self *schema.Node) api.State {
 			in.Members.Owners = append(in.Members.Owners, ledger.Owner{Prefix: claim, Node: n.Name.Name})
 		}
 	}
-	return api.State{Inputs: in}
+	return plan.State{Inputs: in}
 }
 
 // pinned counts the pinned subnets of a node.

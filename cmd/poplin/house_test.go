@@ -118,7 +118,7 @@ func checkFile(t *testing.T, p listedPackage, name string, limit int) {
 
 // printsToTerminal reports whether a package is a command or a view.
 func printsToTerminal(pkg string) bool {
-	return roleOf(pkg).name == "commands" || roleOf(pkg).name == "views"
+	return isIn(pkg, []string{"cmd/poplin", internal + "cli/...", internal + "subjects/*/view"})
 }
 
 // strayPrint returns the name of a function that prints to standard output or

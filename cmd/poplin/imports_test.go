@@ -29,40 +29,42 @@ type libraryRule struct {
 // libraryRules restricts imports. Libraries without a rule are allowed
 // everywhere.
 var libraryRules = []libraryRule{
-	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/poplin/lab", "cmd/poplin/internal/admission/hostfacts",
-		"cmd/poplin/internal/subjects/containers", "cmd/poplin/internal/subjects/firewall/host", "cmd/poplin/internal/monitor/sockets"},
+	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/internal/lab", "cmd/poplin/internal/revision/hostfacts",
+		"cmd/poplin/internal/subjects/containers", "cmd/poplin/internal/subjects/firewall/host", "reconciler/sockets"},
 		"only reconciler/linux changes the links and routes of the host; the others read it, or change containers and the lab"},
-	{"github.com/vishvananda/netns", []string{"reconciler/linux", "cmd/poplin/lab"}, "changing the namespace of a thread is error-prone"},
-	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset", "cmd/poplin/lab",
+	{"github.com/vishvananda/netns", []string{"reconciler/linux", "cmd/internal/lab"}, "changing the namespace of a thread is error-prone"},
+	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset", "cmd/internal/lab",
 		"cmd/poplin/internal/subjects/firewall/table"},
 		"its encodings have pitfalls that only these packages handle; the lab has a few rules for its routers"},
 	{"github.com/mdlayher/netlink", []string{"reconciler/nft", "cmd/poplin/internal/subjects/mesh"}, "for nftables and conntrack only"},
-	{"github.com/google/go-containerregistry", []string{"cmd/poplin/internal/sync/gitsync"}, "only the agent talks to registries"},
+	{"github.com/google/go-containerregistry", []string{"cmd/poplin/internal/gitsync"}, "only the agent talks to registries"},
 	{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "the gossip library can be replaced in one place"},
 	{"golang.zx2c4.com/wireguard", []string{"reconciler/wireguard"}, "kernel and userspace devices have one interface"},
 	{"go.yaml.in/yaml", []string{"schema/internal/syntax", "schema/internal/conform", "schema/parser",
-		"cmd/poplin/lab", "cmd/poplin/internal/author/compose", "cmd/internal/compose", "cmd/poplin/internal/author/secrets",
+		"cmd/internal/lab", "cmd/poplin/internal/author/compose", "cmd/internal/compose", "cmd/poplin/internal/author/secrets",
 		"cmd/poplin/internal/author/scaffold"},
 		"documents have one parser; the lab changes a field of a copy, and the files of compose and sops are no documents"},
 	{"github.com/santhosh-tekuri/jsonschema", []string{"schema/internal/conform"}, "documents have one parser"},
 	{"github.com/fsnotify/fsnotify", []string{"schema/source", "overlay/gossip", "reconciler/linux", "cmd/poplin/internal/subjects/web",
-		"cmd/poplin/internal/monitor"},
+		"cmd/poplin/internal/health/monitor"},
 		"for the documents, the gossip key, managed files, the resolv.conf of proxies and the configuration of nftables"},
-	{"github.com/coreos/go-systemd", []string{"cmd/poplin/supervisor", "cmd/poplin/internal/subjects/web"},
+	{"github.com/coreos/go-systemd", []string{"cmd/internal/supervisor", "cmd/poplin/internal/subjects/web"},
 		"for the process itself, and for the units of proxies"},
-	{"github.com/prometheus", []string{"cmd/poplin/metrics", "cmd/poplin/internal/subjects/web", "cmd/poplin-deploy/internal/inventory",
-		"cmd/poplin/internal/monitor/sockets"}, "other packages count in plain values; the last two only read /proc with procfs"},
+	{"github.com/prometheus", []string{"cmd/poplin/internal/health/metrics", "cmd/poplin/internal/subjects/web",
+		"cmd/poplin-deploy/internal/inventory",
+		"reconciler/sockets"}, "other packages count in plain values; the last two only read /proc with procfs"},
 	{"github.com/mholt/acmez", []string{"cmd/poplin-ingress/internal/certificates"}, "the program `poplin` must not link it"},
 	{"github.com/nicholas-fedor/shoutrrr", []string{"cmd/poplin-notify/internal/targets"},
 		"its errors contain secret URLs; the program `poplin` must not link it"},
 	{"filippo.io/age", []string{"cmd/poplin-deploy/internal/secrets"}, "only the deployer decrypts"},
 	{"github.com/spf13", []string{"cmd/poplin/internal/cli/...", "cmd/poplin-notify", "cmd/poplin-deploy", "cmd/internal/manual"},
 		"only the commands have flags"},
-	{"github.com/miekg/dns", []string{"reconciler/discovery", "reconciler/discovery/dns", "cmd/poplin/plugin",
-		"cmd/poplin/internal/rollout/runner", "cmd/poplin-bench", "cmd/poplin-ingress/internal/certificates"},
+	{"github.com/miekg/dns", []string{"reconciler/discovery", "reconciler/discovery/dns", "cmd/poplin/internal/plugin",
+		"cmd/poplin/internal/revision/rollout/runner", "cmd/poplin-bench", "cmd/poplin-ingress/internal/certificates"},
 		"DNS records, messages and resolv.conf"},
-	{"github.com/containernetworking/cni", []string{"cmd/poplin/plugin"}, "only the plugin knows CNI"},
-	{"unsafe", []string{"overlay/udp", "reconciler/discovery/dns", "reconciler/linux", "reconciler/nft", "cmd/poplin/lab"}, "for system calls only"},
+	{"github.com/containernetworking/cni", []string{"cmd/poplin/internal/plugin"}, "only the plugin knows CNI"},
+	{"unsafe", []string{"overlay/udp", "reconciler/discovery/dns", "reconciler/linux", "reconciler/nft", "cmd/internal/lab"},
+		"for system calls only"},
 }
 
 // impure are the libraries that pure packages must not import. They use net/netip; only those with MAC addresses need net.
@@ -129,15 +131,27 @@ func TestImportTable(t *testing.T) {
 
 func TestImportRulesRefuse(t *testing.T) {
 	for _, c := range []struct{ pkg, imported string }{
-		{internal + "admission", internal + "subjects/web/rules"},
-		{internal + "monitor", internal + "subjects/new"},
-		{internal + "subjects/new/rules", "cmd/poplin/api"},
+		{internal + "revision/admission", internal + "subjects/web/rules"},
+		{internal + "revision/admission", internal + "subjects"},
+		{internal + "revision", internal + "round"},
+		{internal + "plan", internal + "explain"},
+		{internal + "health/monitor", internal + "subjects/new"},
+		{"cmd/poplin/api", internal + "display"},
+		{internal + "subjects/new/rules", internal + "subjects/contract"},
 		{internal + "subjects/new/view", internal + "subjects/new"},
 		{internal + "subjects/new", internal + "author/remote"},
-		{"cmd/poplin/daemon", internal + "sync/gitsync"},
+		{"cmd/poplin/internal/daemon", internal + "gitsync"},
 		{"cmd/poplin-ingress/internal/new", "schema/parser"},
 		{"reconciler/nft", "reconciler/compile"},
 		{"overlay/gossip", "reconciler/dockerapi"},
+		{"overlay/gossip", "schema"},
+		{"reconciler/compile", "schema/parser"},
+		{"reconciler/discovery/dns", "overlay/gossip"},
+		{internal + "subjects/new/rules", internal + "revision"},
+		{internal + "subjects/new/rules", internal + "subjects/new/view"},
+		{internal + "gitsync", internal + "daemon"},
+		{internal + "gitsync", "reconciler/nft"},
+		{internal + "author/review", internal + "subjects/firewall"},
 	} {
 		if checkImport(c.pkg, modulePath+"/"+c.imported) == nil {
 			t.Errorf("%s may import %s", c.pkg, c.imported)
@@ -165,7 +179,20 @@ func checkImport(pkg, imported string) error {
 	if layerOf(name) > layerOf(pkg) {
 		return fmt.Errorf("%s imports %s: imports run downwards only", pkg, name)
 	}
-	if other := roleOf(name).name; other != own.name && other != "basics" && !slices.Contains(own.imports, other) {
+
+	other := roleOf(name).name
+	if strings.HasPrefix(pkg, "overlay") && strings.HasPrefix(name, "schema") && other != "basics" {
+		return fmt.Errorf("%s imports %s: what nodes tell each other knows no documents", pkg, name)
+	}
+	if err := checkOrder(pkg, name); err != nil {
+		return err
+	}
+	isSource := name == "schema/parser" || other == "gossip" && own.name != "targets"
+	if strings.HasPrefix(pkg, "reconciler") && own.name != "test helpers" && isSource {
+		return fmt.Errorf("%s imports %s: the reconciler works on what it is given", pkg, name)
+	}
+
+	if other != own.name && other != "basics" && !slices.Contains(own.imports, other) && !slices.Contains(own.imports, name) {
 		return fmt.Errorf("%s (%s) imports %s (%s): %s", pkg, own.name, name, other, own.why)
 	}
 	return nil
@@ -209,6 +236,10 @@ const packagesPreface = "<!-- Generated by `go test ./cmd/poplin -run PackagesPa
 This page is for contributors. Each Go package has a role, which follows from its folder and says what it may import. A test enforces
 these rules for all code but tests. A new package needs no edit of ` + "`cmd/poplin/roles_test.go`" + ` unless it has a new role.
 
+Imports run downwards: ` + "`cmd`, `reconciler`, `overlay`, `schema`" + `. Of ` + "`schema`, `overlay`" + ` imports only the basics.
+Nothing in ` + "`reconciler`" + ` imports the parser, and only its targets import gossip.
+The folders of ` + "`cmd/poplin/internal`" + ` have [an order](../../ARCHITECTURE.md) too, and ` + "`cmd/poplin/api`" + ` is below them all.
+
 ## Roles
 
 ` + "`overlay/...` means that folder and all below it, and `*` is any name. `…/` stands for `cmd/poplin/internal/`.\n" +
@@ -234,10 +265,10 @@ func packagesPage() string {
 			name += " (portable)"
 		}
 
-		may := strings.Replace(strings.Join(r.imports, ", "), strings.Join(values, ", "), "all values", 1)
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", name, folders(r.folders), cmp.Or(may, "–"), r.why)
+		may := strings.Replace(strings.Join(r.imports, ", "), strings.Join(lower, ", "), "lower roles", 1)
+		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", name, folders(r.folders), cmp.Or(strings.ReplaceAll(may, internal, "…/"), "–"), r.why)
 	}
-	fmt.Fprintf(&b, "\n*All values* are the roles %s.\n", strings.Join(values, ", "))
+	fmt.Fprintf(&b, "\nThe *lower roles* are %s.\n", strings.Join(lower, ", "))
 
 	b.WriteString("\n## Libraries\n\n")
 	b.WriteString("A rule also covers the packages below its path. Libraries without a rule are allowed everywhere.\n")

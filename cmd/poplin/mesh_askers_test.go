@@ -14,8 +14,9 @@ import (
 var meshAskers = []string{
 	"cmd/poplin/internal/subjects/mesh",
 	"cmd/poplin/internal/subjects/mesh/rules",
-	"cmd/poplin/lab",
-	"cmd/poplin/planner",
+	"cmd/internal/lab",
+	"cmd/poplin/internal/plan",
+	"cmd/poplin/internal/round",
 	"reconciler/compile",
 	"schema",
 	"schema/parser",

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -59,7 +59,7 @@ type compiledCluster struct {
 
 type compiledNode struct {
 	compiler *compile.Compiler
-	result   planner.Result
+	result   round.Result
 	tables   [2]*ruleset.Table
 	local    []object.Address
 	routes   []object.Route
@@ -106,14 +106,14 @@ func (c *compiledCluster) follow(w *modelWorld) {
 			}
 		}
 
-		n.load(planner.Compute(in, n.compiler))
+		n.load(round.Compute(in, n.compiler))
 		if err := n.result.State.Check(); err != nil {
 			c.t.Fatalf("%v\n%s", err, w.documents())
 		}
 	}
 }
 
-func (n *compiledNode) load(result planner.Result) {
+func (n *compiledNode) load(result round.Result) {
 	n.result = result
 	n.tables = [2]*ruleset.Table{ruleset.New(result.State, schema.IPv4), ruleset.New(result.State, schema.IPv6)}
 	n.local, n.routes = nil, nil

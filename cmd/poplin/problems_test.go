@@ -91,7 +91,7 @@ func declaredSeverity(code record.ProblemCode) string {
 
 // collected matches the packages whose problems reach people only through a collector, which applies the declared severity:
 // the list and the ranking in package problems, hostfit.Check, and the exported functions of package report.
-var collected = regexp.MustCompile(`/cmd/poplin/(daemon|report|internal/(admission/hostfit|alerts|delivery|monitor|subjects))(/|$)`)
+var collected = regexp.MustCompile(`/cmd/poplin/internal/(daemon|health/(alerts|monitor|report)|revision/hostfit|subjects)(/|$)`)
 
 // compileCollector applies the declared severity to its argument.
 const compileCollector = "(*github.com/poplin-net/poplin/reconciler/compile.builder).report"

@@ -17,8 +17,6 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -68,7 +66,7 @@ func reviewedCommand(ts *testscript.TestScript, neg bool, args []string) {
 	l.probe()
 
 	err := ts.Exec("poplin", "plan", "--base", "HEAD^", "--fail-on", "harmful", "network")
-	isPlanned := slices.ContainsFunc(plan.Consequences, func(c planner.Consequence) bool { return c.Severity == planner.Harmful })
+	isPlanned := slices.ContainsFunc(plan.Consequences, func(c api.Consequence) bool { return c.Severity == api.Harmful })
 	if isPlanned != isHarmful || (err != nil) != isHarmful {
 		ts.Fatalf("connections stop: %t, but the plan is harmful: %t, and ends with: %v", isHarmful, isPlanned, err)
 	}
@@ -127,9 +125,10 @@ func (l *reviewLab) follow(plan api.Plan) {
 	tree, err := source.Read(l.ts.MkAbs(next))
 	l.ts.Check(err)
 
-	want := map[string]history.Outcome{"": history.Applied, "at once": history.Applied, "on probation": history.Confirmed}[plan.Rollout]
+	want := map[string]api.Outcome{"": api.OutcomeApplied, "at once": api.OutcomeApplied,
+		"on probation": api.OutcomeConfirmed}[plan.Rollout]
 	if plan.HeldBack != "" {
-		want = history.HeldBack
+		want = api.OutcomeHeldBack
 	}
 
 	for _, name := range []string{"node-1", "node-2"} {
@@ -147,12 +146,12 @@ func (l *reviewLab) follow(plan api.Plan) {
 }
 
 // outcome waits until a node has decided about a revision.
-func (l *reviewLab) outcome(node, digest string) history.Outcome {
+func (l *reviewLab) outcome(node, digest string) api.Outcome {
 	for deadline := time.Now().Add(changeTimeout); time.Now().Before(deadline); time.Sleep(retryPause) {
 		h, err := l.nodes[node].History(context.Background())
 		l.ts.Check(err)
 
-		if newest := h.Revisions[0]; newest.Digest == digest && newest.Outcome != history.Probation {
+		if newest := h.Revisions[0]; newest.Digest == digest && newest.Outcome != api.OutcomeProbation {
 			return newest.Outcome
 		}
 	}

@@ -22,12 +22,16 @@ func TestSharedInputsCompareEveryField(t *testing.T) {
 		"Forwards", "Routers", "Fault", // only services read them
 		"Rollout", "Delivery", "Release", "Health", "Leaving", "Sources", "Answers", "MetricsPort", "NodeKeys", "NextKey", "Seen", "Members",
 		"HasHostPods", "Revision", "Digest", "Rejected", "Unapplied", "Broken", "Pools", "Unserved") // the last three select announcers
-	checkAllCompared(t, func(a, b view.Self) bool {
+
+	sameSelf := func(a, b view.Self) bool {
 		inputs := func(s view.Self) sharedInputs {
 			return newSharedInputs(&builder{Input: Input{Config: &schema.Config{}, View: view.View{Self: s}}}, &compiledServices{})
 		}
 		return inputs(a).equal(inputs(b))
-	}, "Name", "Pods", "Broken", "Pools", "Unserved", "Leaving", "Routers") // Host has the name, too
+	}
+	checkAllCompared(t, sameSelf, "Name", "Pods", "Pools") // Host has the name, too
+	checkAllCompared(t, func(a, b view.Conditions) bool { return sameSelf(view.Self{Conditions: a}, view.Self{Conditions: b}) },
+		"Broken", "Unserved", "Leaving", "Routers")
 }
 
 // checkAllCompared fails for each field that equal ignores and except does not name.

@@ -22,7 +22,7 @@ type DockerPort struct {
 	OtherNetworks bool
 }
 
-// ObservedDockerPorts returns the ports that the kernel holds to their addresses.
+// ObservedDockerPorts returns the ports that the kernel binds to their addresses.
 func ObservedDockerPorts(observed reconciler.State) []DockerPort {
 	elements := map[object.SetName][]object.Element{}
 	for _, o := range observed.Objects() {
@@ -32,10 +32,10 @@ func ObservedDockerPorts(observed reconciler.State) []DockerPort {
 	}
 
 	var out []DockerPort
-	held := slices.Concat(elements[object.SetPodIPv4], elements[object.SetPodIPv6])
+	bound := slices.Concat(elements[object.SetPodIPv4], elements[object.SetPodIPv6])
 	for _, known := range elements[object.SetDockerPorts] {
 		port := DockerPort{Link: known.Link}
-		for _, e := range held {
+		for _, e := range bound {
 			if e.Link == port.Link && !e.Address.IsLinkLocalUnicast() {
 				port.MAC, port.Addresses = e.MAC, append(port.Addresses, e.Address)
 			}
@@ -77,9 +77,9 @@ func (b *bypasses) guardDocker() {
 		}
 	}
 
-	holds := b.enforced() && !b.Host.NoBridgeRules
-	b.addDockerChains(holds)
-	if holds {
+	binds := b.enforced() && !b.Host.NoBridgeRules
+	b.addDockerChains(binds)
+	if binds {
 		b.closeDockerBridge(subnets)
 	}
 
@@ -89,8 +89,8 @@ func (b *bypasses) guardDocker() {
 		}
 
 		pod := pods[port.Addresses[0]]
-		if holds && port.Link != "" {
-			b.hold(port)
+		if binds && port.Link != "" {
+			b.bindAddresses(port)
 			b.isolatePort(port.Link, port.Addresses, pod)
 		}
 		// In the mode audit, translation must not break a server that listens on another network only.
@@ -103,7 +103,7 @@ func (b *bypasses) guardDocker() {
 func (b *bypasses) dockerBridge() string { return b.cluster.DockerBridge }
 
 // addDockerChains adds the chains of the families ip and ip6.
-func (b *bypasses) addDockerChains(holds bool) {
+func (b *bypasses) addDockerChains(binds bool) {
 	if b.enforced() && b.HasIPv6 && !slices.Contains(b.guarded, schema.IPv6) {
 		b.guarded = append(b.guarded, schema.IPv6)
 
@@ -117,7 +117,7 @@ func (b *bypasses) addDockerChains(holds bool) {
 		if b.enforced() {
 			b.add(object.Chain{Family: f, Method: object.MethodProxiedPorts, Link: b.dockerBridge()})
 		}
-		if holds {
+		if binds {
 			b.add(object.Chain{Family: f, Method: object.MethodDockerBridge, Link: b.dockerBridge()})
 		}
 	}
@@ -141,8 +141,8 @@ func (b *bypasses) closeDockerBridge(subnets []netip.Prefix) {
 	}
 }
 
-// hold lets a port use its addresses, and no others.
-func (b *bypasses) hold(port DockerPort) {
+// bindAddresses lets a port use its addresses, and no others.
+func (b *bypasses) bindAddresses(port DockerPort) {
 	b.add(object.Element{Family: schema.Bridge, Set: object.SetDockerPorts, Link: port.Link},
 		object.Element{Family: schema.Bridge, Set: object.SetSpoofed, Link: port.Link})
 

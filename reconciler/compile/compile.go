@@ -166,8 +166,8 @@ func (c *Compiler) Compile(in Input) Result {
 	if !slices.Equal(c.families, b.families) {
 		c.families, removed = b.families, c.services.reset()
 	}
-	self := services.Host{Node: in.Host.Node, Underlay: in.Host.Underlay.Addresses}
-	resolved, outside := c.resolver.Resolve(in.View, self), c.resolver.Outside(in.View, self)
+	underlay := in.Host.Underlay.Addresses
+	resolved, outside := c.resolver.Resolve(in.View, underlay), c.resolver.Outside(in.View, underlay)
 	b.announced = b.announcedHere(outside.LoadBalancerAddresses)
 	hostPorts, refusedPorts := c.resolver.HostPorts(in.Host.Node, in.Host.addresses(), in.Host.PodAddresses)
 	b.hostPorts = hostPorts

@@ -86,7 +86,8 @@ func (s scenario) input(t testing.TB, before bool) Input {
 	subnets := OwnSubnets(in.Config, in.Host.Node, slices.Concat(v.claims, v.lost))
 	in.Host.PodAddresses, _ = Assign(in.Config, in.Host.Node, subnets, v.before, nil)
 	in.View = view.View{
-		Self: view.Self{Name: in.Host.Node, Subnets: v.claims, Lost: v.lost, Former: v.former, Paused: v.paused}, Peers: v.peers,
+		Self:  view.Self{Name: in.Host.Node, Subnets: v.claims, Lost: v.lost, Former: v.former, Conditions: view.Conditions{Paused: v.paused}},
+		Peers: v.peers,
 	}
 	for _, name := range slices.SortedFunc(maps.Keys(in.Host.PodAddresses), schema.Name.Compare) {
 		in.View.Self.Pods = append(in.View.Self.Pods, record.Pod{

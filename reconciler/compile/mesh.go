@@ -165,7 +165,7 @@ func (b *builder) directSession(p record.Peer, key string) object.WireGuardPeer 
 	session := object.WireGuardPeer{Device: WireGuardDevice, PublicKey: key, Keepalive: int(b.cluster.Overlay.Keepalive.Seconds())}
 
 	endpoints := p.Endpoints
-	if len(endpoints) == 0 { // a view that the planner has not completed
+	if len(endpoints) == 0 { // a view that package round has not completed
 		endpoints = []netip.AddrPort{netip.AddrPortFrom(b.underlayOf(p), b.cluster.Overlay.Port)}
 	}
 

@@ -65,6 +65,6 @@ func ask(table *discovery.Table, name string, rrType uint16) string {
 // inputOf returns the input of Update for a golden file.
 func inputOf(c goldentest.Case) discovery.Input {
 	underlay := []netip.Addr{goldentest.SelfAddress()}
-	resolved := services.NewResolver(c.Config).Resolve(c.View, services.Host{Node: goldentest.Self, Underlay: underlay})
+	resolved := services.NewResolver(c.Config).Resolve(c.View, underlay)
 	return discovery.Input{Cluster: c.Config.Cluster, Services: resolved, View: c.View, Underlay: underlay}
 }

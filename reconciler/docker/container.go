@@ -19,7 +19,8 @@ import (
 	"github.com/poplin-net/poplin/schema/healthcheck"
 )
 
-// Container is a running container.
+// Container is a running container as Docker describes it, with all its networks. It can be a pod only
+// if it has Addresses.
 type Container struct {
 	Name       string // without the slash
 	Labels     map[string]string

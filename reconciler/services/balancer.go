@@ -46,8 +46,8 @@ func (b LoadBalancerAddress) Equal(o LoadBalancerAddress) bool {
 //
 // Rendezvous hashing selects among the candidates. When a node fails, only its own
 // addresses move, and they return when it does.
-func (r *Resolver) loadBalancerAddresses(v view.View, host Host, sites []*poolSites) []LoadBalancerAddress {
-	nodes, faults := r.announcers(v, host), findFaults(v, host)
+func (r *Resolver) loadBalancerAddresses(v view.View, sites []*poolSites) []LoadBalancerAddress {
+	nodes, faults := r.announcers(v), findFaults(v)
 	byAddress := map[netip.Addr]*LoadBalancerAddress{}
 	for _, s := range r.config.Services {
 		for _, a := range s.PoolIPs {
@@ -74,7 +74,7 @@ func (r *Resolver) loadBalancerAddresses(v view.View, host Host, sites []*poolSi
 }
 
 // announcers returns the nodes that can announce addresses.
-func (r *Resolver) announcers(v view.View, host Host) []string {
+func (r *Resolver) announcers(v view.View) []string {
 	external := map[string]bool{}
 	for _, n := range r.config.Nodes {
 		external[n.Meta.Name.Name] = n.External
@@ -85,7 +85,7 @@ func (r *Resolver) announcers(v view.View, host Host) []string {
 			out = append(out, name)
 		}
 	}
-	add(host.Node, v.Self.Subnets)
+	add(v.Self.Name, v.Self.Subnets)
 	for _, p := range v.Peers {
 		if p.State == record.Alive {
 			add(p.Name, p.Subnets)
@@ -143,10 +143,10 @@ type faults struct {
 	broken    map[string]record.Info // what the nodes with broken paths publish
 }
 
-func findFaults(v view.View, host Host) faults {
+func findFaults(v view.View) faults {
 	f := faults{broken: map[string]record.Info{}}
 	if len(v.Self.Broken) > 0 {
-		f.broken[host.Node] = record.Info{Broken: record.ListBroken(v.Self.Broken, len(v.Peers))} // as the others see it
+		f.broken[v.Self.Name] = record.Info{Broken: record.ListBroken(v.Self.Broken, len(v.Peers))} // as the others see it
 	}
 
 	for _, p := range v.Peers {

@@ -42,9 +42,9 @@ type Candidate struct {
 // Reasons has the reason for each pod of this node that is not ready.
 type Reasons map[schema.Name]string
 
-// Explain explains every port of a service in every family, for one host.
-func (r *Resolver) Explain(s *schema.Service, v view.View, host Host, reasons Reasons) []Explanation {
-	r.updateView(v, host)
+// Explain explains every port of a service in every family, for the node v.Self, which has the addresses underlay.
+func (r *Resolver) Explain(s *schema.Service, v view.View, underlay []netip.Addr, reasons Reasons) []Explanation {
+	r.updateView(v, underlay)
 	x := &explainer{Resolver: r, service: s, reasons: reasons}
 	var out []Explanation
 	families := s.Families
@@ -355,4 +355,22 @@ func (r *Resolver) NearMisses(s *schema.Service, limit int) []Candidate {
 		}
 	}
 	return out
+}
+
+// FindBackend returns the Service of a route's backend in a sorted list, and its TCP port. Each is nil if it does not exist.
+func FindBackend(all []*Service, b schema.RouteBackend) (*Service, *schema.ServicePort) {
+	byName := func(s *Service, name schema.Name) int { return s.Document.Meta.Name.Compare(name) }
+	i, found := slices.BinarySearchFunc(all, b.Service, byName)
+	if !found {
+		return nil, nil
+	}
+
+	s := all[i]
+	i = slices.IndexFunc(s.Document.Ports, func(p schema.ServicePort) bool {
+		return p.Protocol == schema.TCP && (p.Port == b.Port.Number || (b.Port.Name != "" && p.Name == b.Port.Name))
+	})
+	if i < 0 {
+		return s, nil
+	}
+	return s, &s.Document.Ports[i]
 }

@@ -26,7 +26,7 @@ func TestExplain(t *testing.T) {
 		var b strings.Builder
 		for _, s := range c.Config.Services {
 			fmt.Fprintln(&b, s.Meta.Name)
-			for _, e := range r.Explain(s, c.View, selfHost(), reasons) {
+			for _, e := range r.Explain(s, c.View, selfUnderlay(), reasons) {
 				b.WriteString(explanationText(e))
 			}
 			for _, near := range r.NearMisses(s, 2) {
@@ -66,9 +66,9 @@ func explanationText(e Explanation) string {
 func TestExplainAgreesWithResolve(t *testing.T) {
 	for _, c := range goldentest.Load(t, "testdata/*.txtar") {
 		r := NewResolver(c.Config)
-		for _, s := range r.Resolve(c.View, selfHost()) {
+		for _, s := range r.Resolve(c.View, selfUnderlay()) {
 			var frontends []Frontend
-			for _, e := range r.Explain(s.Document, c.View, selfHost(), nil) {
+			for _, e := range r.Explain(s.Document, c.View, selfUnderlay(), nil) {
 				in := map[netip.AddrPort]bool{}
 				for _, candidate := range e.Candidates {
 					if candidate.Slots+candidate.LocalSlots > 0 {
@@ -103,7 +103,7 @@ func TestExplainTooManyEndpoints(t *testing.T) {
 		slice.Endpoints = append(slice.Endpoints, schema.SliceEndpoint{Address: e.Target.Addr(), Ready: true, Serving: true})
 	}
 	r := NewResolver(&schema.Config{Services: []*schema.Service{s}, Slices: []*schema.EndpointSlice{slice}})
-	all := r.Explain(s, view.View{}, selfHost(), nil)[0].Candidates
+	all := r.Explain(s, view.View{Self: view.Self{Name: self}}, selfUnderlay(), nil)[0].Candidates
 	for at, want := range map[int]string{0: "1 ready", MaxSlots: "0 ready, but the service has too many endpoints: only 65535 get connections"} {
 		if got := fmt.Sprint(all[at].Slots, " ", all[at].Reason); got != want {
 			t.Errorf("endpoint %d has %s, not %s", at, got, want)

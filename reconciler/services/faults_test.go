@@ -59,7 +59,7 @@ func TestBrokenPaths(t *testing.T) {
 		v := view.View{
 			Self: view.Self{
 				Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Pods: pods[1],
-				Broken: c.broken, Pools: c.pools, Unserved: c.unserved,
+				Pools: c.pools, Conditions: view.Conditions{Broken: c.broken, Unserved: c.unserved},
 			},
 			Peers: []record.Peer{{
 				Name: "node-2", State: c.state, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Pods: pods[2],
@@ -67,11 +67,11 @@ func TestBrokenPaths(t *testing.T) {
 			}},
 		}
 
-		r, host := NewResolver(goldentest.Config(t, text)), Host{Node: "node-1"}
-		if got := r.Resolve(v, host)[0].Frontends[0].Endpoints; len(got) != c.endpoints {
+		r := NewResolver(goldentest.Config(t, text))
+		if got := r.Resolve(v, nil)[0].Frontends[0].Endpoints; len(got) != c.endpoints {
 			t.Errorf("%s: endpoints %v", name, got)
 		}
-		for _, a := range r.Outside(v, host).LoadBalancerAddresses {
+		for _, a := range r.Outside(v, nil).LoadBalancerAddresses {
 			if a.Node != c.announcer && (c.announcer != "any" || a.Node == "") {
 				t.Errorf("%s: %q announces %s", name, a.Node, a.Address)
 			}
@@ -93,7 +93,7 @@ func TestDrainedPodIsTheLastChoiceOfAHeadlessService(t *testing.T) {
 			{Namespace: "default", Name: "p2", Addresses: goldentest.Addresses("10.244.1.3"), Ready: hasSubstitute},
 		}
 
-		if got := NewResolver(config).Resolve(v, Host{Node: "node-1"})[0].Headless; len(got) != 1 || got[0].Address.String() != want {
+		if got := NewResolver(config).Resolve(v, nil)[0].Headless; len(got) != 1 || got[0].Address.String() != want {
 			t.Errorf("got %v, want %s", got, want)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 // self is the node for which services are resolved.
 const self = goldentest.Self
 
-func selfHost() Host {
-	return Host{Node: self, Underlay: []netip.Addr{goldentest.SelfAddress()}}
+func selfUnderlay() []netip.Addr {
+	return []netip.Addr{goldentest.SelfAddress()}
 }
 
 // TestGolden resolves the documents of each file in testdata with the view in its section
@@ -26,7 +26,7 @@ func selfHost() Host {
 func TestGolden(t *testing.T) {
 	goldentest.Run(t, "testdata/*.txtar", func(_ *testing.T, c goldentest.Case) map[string]string {
 		resolver := NewResolver(c.Config)
-		text := format(resolver.Resolve(c.View, selfHost())) + formatOutside(resolver.Outside(c.View, selfHost()))
+		text := format(resolver.Resolve(c.View, selfUnderlay())) + formatOutside(resolver.Outside(c.View, selfUnderlay()))
 		return map[string]string{"services": text}
 	})
 }

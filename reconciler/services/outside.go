@@ -44,18 +44,18 @@ type LocalPort struct {
 	Target netip.AddrPort
 }
 
-// Outside computes the result for one host.
-func (r *Resolver) Outside(v view.View, host Host) Outside {
-	out := Outside{LocalPorts: r.localPorts(host)}
+// Outside computes the result for the node v.Self, which has the addresses underlay.
+func (r *Resolver) Outside(v view.View, underlay []netip.Addr) Outside {
+	out := Outside{LocalPorts: r.localPorts(underlay)}
 	if r.outsideCount == 0 && len(r.forwardPorts) == 0 {
 		return out
 	}
-	r.updateView(v, host)
+	r.updateView(v, underlay)
 	out.Forwards = r.forwards()
 	out.ForwardSources = r.forwardSources(v)
 
 	sites := r.findPoolSites(v)
-	out.LoadBalancerAddresses = r.loadBalancerAddresses(v, host, sites)
+	out.LoadBalancerAddresses = r.loadBalancerAddresses(v, sites)
 	out.Problems = r.reportAmbiguousSites(out.LoadBalancerAddresses, sites)
 
 	for _, s := range r.config.Services {
@@ -84,19 +84,19 @@ func (r *Resolver) countLocalReady(s *schema.Service) int {
 
 // localPorts returns the node ports on loopback, for both families. If a service has only
 // one family, that one serves both loopback addresses.
-func (r *Resolver) localPorts(host Host) []LocalPort {
+func (r *Resolver) localPorts(underlay []netip.Addr) []LocalPort {
 	if !r.config.Cluster.LocalhostNodePorts {
 		return nil
 	}
 	var out []LocalPort
 	for _, s := range r.config.Services {
 		for _, port := range s.Ports {
-			if port.NodePort == 0 || port.Protocol != schema.TCP || len(s.ClusterIPs) == 0 || !permitsHost(s, host.Underlay) {
+			if port.NodePort == 0 || port.Protocol != schema.TCP || len(s.ClusterIPs) == 0 || !permitsHost(s, underlay) {
 				continue
 			}
 			for _, loopback := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
 				target := netip.AddrPortFrom(sameFamily(loopback, s.ClusterIPs), port.Port)
-				if own := sameFamily(target.Addr(), host.Underlay); s.InternalLocal && own.Is4() == target.Addr().Is4() {
+				if own := sameFamily(target.Addr(), underlay); s.InternalLocal && own.Is4() == target.Addr().Is4() {
 					target = netip.AddrPortFrom(own, port.NodePort)
 				}
 				out = append(out, LocalPort{s, netip.AddrPortFrom(loopback, port.NodePort), target})

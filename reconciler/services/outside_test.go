@@ -67,7 +67,7 @@ func TestBalancersMove(t *testing.T) {
 	nodes := []string{"alpha", "beta", "gamma", "node-1", "node-2"}
 	announcers := func(self string, failed ...string) map[netip.Addr]string {
 		out := map[netip.Addr]string{}
-		for _, b := range r.Outside(clusterView(self, nodes, failed), Host{Node: self}).LoadBalancerAddresses {
+		for _, b := range r.Outside(clusterView(self, nodes, failed), nil).LoadBalancerAddresses {
 			out[b.Address] = b.Node
 		}
 		return out

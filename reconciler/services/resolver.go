@@ -1,6 +1,7 @@
 package services
 
 import (
+	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/overlay/record"
@@ -232,9 +233,9 @@ func (r *Resolver) updateNodes(nodes changes[*schema.Node]) {
 
 // updateView records what the view says about nodes and their pods, and marks the services
 // that this affects as dirty.
-func (r *Resolver) updateView(v view.View, host Host) {
-	if r.live.self != host.Node {
-		r.live.self, r.allDirty = host.Node, true
+func (r *Resolver) updateView(v view.View, underlay []netip.Addr) {
+	if r.live.self != v.Self.Name {
+		r.live.self, r.allDirty = v.Self.Name, true
 	}
 	r.updateForeign(v)
 	inView := make(map[string]bool, len(v.Peers)+1)
@@ -251,8 +252,8 @@ func (r *Resolver) updateView(v view.View, host Host) {
 	for _, p := range v.Peers {
 		update(p.Name, p)
 	}
-	own := record.Info{Underlay: host.Underlay, Leaving: v.Self.Leaving}
-	update(host.Node, record.Peer{Info: own, Subnets: v.Self.Subnets, Pods: v.Self.Pods})
+	own := record.Info{Underlay: underlay, Leaving: v.Self.Leaving}
+	update(v.Self.Name, record.Peer{Info: own, Subnets: v.Self.Subnets, Pods: v.Self.Pods})
 	for name := range r.live.nodes {
 		if !inView[name] {
 			update(name, record.Peer{})
@@ -299,11 +300,11 @@ func (r *Resolver) markNodeDirty(name string) {
 	}
 }
 
-// Resolve computes all services for one host, in the order of the documents. Headless
-// services have no frontends. The caller must not modify the result, because later results
+// Resolve computes all services for the node v.Self, which has the addresses underlay. They are in the order of
+// the documents. Headless services have no frontends. The caller must not modify the result, because later results
 // share it. A service that did not change keeps its pointer.
-func (r *Resolver) Resolve(v view.View, host Host) []*Service {
-	r.updateView(v, host)
+func (r *Resolver) Resolve(v view.View, underlay []netip.Addr) []*Service {
+	r.updateView(v, underlay)
 	if r.allDirty {
 		r.results, r.resultDocuments = nil, nil
 	}

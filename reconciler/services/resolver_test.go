@@ -17,9 +17,9 @@ import (
 
 // world is a small cluster for random changes.
 type world struct {
-	config schema.Config
-	view   view.View
-	host   Host
+	config   schema.Config
+	view     view.View
+	underlay []netip.Addr
 }
 
 var worldNodes = []string{self, "node-2", "node-3"}
@@ -28,7 +28,7 @@ var worldNodes = []string{self, "node-2", "node-3"}
 // new one. Without a change it returns the same slice.
 func TestResolver(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := world{host: selfHost()}
+		w := world{underlay: selfUnderlay()}
 		for i := range 80 {
 			w.setPod(t, fmt.Sprintf("pod-%02d", i))
 		}
@@ -38,16 +38,16 @@ func TestResolver(t *testing.T) {
 		w.view = randomView(t, w.config.Pods)
 		first := w.config
 		r := NewResolver(&first)
-		r.Resolve(w.view, w.host)
+		r.Resolve(w.view, w.underlay)
 		for range rapid.IntRange(1, 12).Draw(t, "steps") {
 			w.step(t)
 			config := w.config
 			r.Update(&config)
-			got, want := r.Resolve(w.view, w.host), NewResolver(&config).Resolve(w.view, w.host)
+			got, want := r.Resolve(w.view, w.underlay), NewResolver(&config).Resolve(w.view, w.underlay)
 			if !reflect.DeepEqual(got, want) {
 				t.Fatalf("got\n%s\nwant\n%s", format(got), format(want))
 			}
-			if again := r.Resolve(w.view, w.host); !lists.Same(again, got) {
+			if again := r.Resolve(w.view, w.underlay); !lists.Same(again, got) {
 				t.Fatal("the result changed without a change of the inputs")
 			}
 		}

@@ -113,12 +113,6 @@ func (f Frontend) Equal(o Frontend) bool {
 		slices.Equal(f.Endpoints, o.Endpoints) && slices.Equal(f.Local, o.Local) && slices.Equal(f.Standby, o.Standby)
 }
 
-// Host is the part of this node's state that the rules depend on.
-type Host struct {
-	Node     string
-	Underlay []netip.Addr
-}
-
 func (r *Resolver) frontends(s *schema.Service) []Frontend {
 	if s.Headless {
 		return nil

@@ -77,7 +77,7 @@ func (c siteCase) view(self string) view.View {
 		}
 
 		if name == self {
-			v.Self = view.Self{Name: name, Subnets: p.Subnets, Pools: p.Pools, Routers: p.Routers}
+			v.Self = view.Self{Name: name, Subnets: p.Subnets, Pools: p.Pools, Conditions: view.Conditions{Routers: p.Routers}}
 		} else {
 			v.Peers = append(v.Peers, p)
 		}
@@ -125,7 +125,7 @@ func TestAddressesStayAtTheirSite(t *testing.T) {
 			config := goldentest.Config(t, text)
 
 			for _, self := range slices.DeleteFunc(slices.Clone(siteNodes), c.isFailed) {
-				out := NewResolver(config).Outside(c.view(self), Host{Node: self})
+				out := NewResolver(config).Outside(c.view(self), nil)
 
 				var nodes []string
 				for _, a := range out.LoadBalancerAddresses {
@@ -162,7 +162,7 @@ func TestDeviceIsReachedThroughItsNode(t *testing.T) {
 		}
 
 		s := config.Services[0]
-		got := NewResolverFor(config, s).Explain(s, v, Host{Node: c.self}, nil)[0].Candidates[0]
+		got := NewResolverFor(config, s).Explain(s, v, nil, nil)[0].Candidates[0]
 		if got.Slots != c.slots || !strings.Contains(got.To.String()+" "+got.Reason, c.want) {
 			t.Errorf("%s: %+v, want %d slots and %q", name, got, c.slots, c.want)
 		}
@@ -186,7 +186,7 @@ func TestForwardNeedsTheSameDeviceAtBothEnds(t *testing.T) {
 		"displaced":        {nas + other, false},
 	} {
 		config := goldentest.Config(t, mesh.documents()+c.atOffice)
-		office := NewResolver(config).Outside(mesh.view("office-1"), Host{Node: "office-1"})
+		office := NewResolver(config).Outside(mesh.view("office-1"), nil)
 		if c.atOffice != "" && office.Forwards[0].At.Port() != 64030 {
 			t.Fatalf("%s: no collision: %v", name, office.Forwards)
 		}
@@ -196,7 +196,7 @@ func TestForwardNeedsTheSameDeviceAtBothEnds(t *testing.T) {
 		peer.Digest = "published"
 		peer.Forwards = PublishedForwards(config)
 
-		home := NewResolver(goldentest.Config(t, mesh.documents()+nas)).Outside(v, Host{Node: "home-1"})
+		home := NewResolver(goldentest.Config(t, mesh.documents()+nas)).Outside(v, nil)
 		if view.Owns(home.ForwardSources[64030], peer.Subnets[0].Addr()) != c.isOpen {
 			t.Errorf("%s: sources %v", name, home.ForwardSources)
 		}

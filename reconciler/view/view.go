@@ -31,21 +31,31 @@ type Self struct {
 	// FormerDNS are previous addresses of the DNS server, which pods of this node
 	// may still use.
 	FormerDNS []netip.Addr
+	// Relayed are the peers of a mesh that this node reaches through a relay, sorted.
+	Relayed []string
+	// Pools is as in record.Info.
+	Pools map[netip.Addr]bool
+
+	Conditions
+}
+
+// Conditions are what the daemon finds out about this node and its paths to peers, between rounds. A round takes them
+// as an input, and passes them on in Self. The names of the fields are keys in the output of `poplin state`.
+type Conditions struct {
 	// Broken are the live peers that do not answer through the overlay. Services avoid
 	// their pods.
 	Broken []string
 	// Paused are the peers that fell silent so recently that they may be paused virtual machines. Their
 	// endpoints get no new connections, but keep their clients. A peer stays in the list for a while after its return.
-	Paused []string
-	// Relayed are the peers of a mesh that this node reaches through a relay, sorted.
-	Relayed []string
+	Paused []string `json:",omitempty"`
 	// PathMTUs has the size of the largest packet that reaches a peer, by its name, if larger ones vanish or
 	// are fragmented. The routes to the peer use it.
-	PathMTUs map[string]int
-	// Pools, Unserved and Leaving are as in record.Info.
-	Pools    map[netip.Addr]bool
+	PathMTUs map[string]int `json:",omitempty"`
+	// Leaving says that this host is shutting down.
+	Leaving bool `json:",omitempty"`
+	// Unserved has the load-balancer addresses that this node cannot serve. A round adds those that
+	// follow from its other inputs, so Self has the whole list, as in record.Info.
 	Unserved []netip.Prefix
-	Leaving  bool
 	// Routers is as in record.Info.
 	Routers []string `json:",omitempty"`
 }

@@ -13,7 +13,6 @@ type Backend interface {
 	// AddCounters adds the services' frontends and their counters to a status.
 	AddCounters(ctx context.Context, s *Status) error
 	History() History
-	Policies(ctx context.Context) (Policies, error)
 	// Report returns a part's report by its name, as a value that is encoded as JSON. A new report needs no new type or
 	// route in this package. The error is an *UnknownError if there is no report with the name.
 	Report(ctx context.Context, name string) (any, error)
@@ -31,7 +30,8 @@ type Backend interface {
 	// Plan returns what would change with the documents of tree or, if that is
 	// nil, with those in the daemon's directory.
 	Plan(ctx context.Context, tree *Tree) (Plan, error)
-	State(ctx context.Context) (State, error)
+	// State returns the document of `poplin state`, as a value that is encoded as JSON. Only a plan reads it.
+	State(ctx context.Context) (any, error)
 	// ExplainService explains the frontends and endpoints of a service. The
 	// error is an *UnknownError if the service does not exist.
 	ExplainService(ctx context.Context, namespace, name string) (ServiceExplanation, error)
@@ -56,7 +56,7 @@ type Backend interface {
 	RetryCertificates(ctx context.Context, names []string) error
 
 	// AttachContainer connects a container, and returns when its network is there.
-	AttachContainer(ctx context.Context, c Container) (ContainerNetwork, error)
+	AttachContainer(ctx context.Context, c Attachment) (ContainerNetwork, error)
 	// DetachContainer removes the network of a container. An unknown one is no error.
 	DetachContainer(id string) error
 	// LabelContainer adds labels to those with which a container was attached.
@@ -65,7 +65,7 @@ type Backend interface {
 	LabelsFailed(id, cause string)
 	// Containers returns the containers of an engine that AttachContainer has connected.
 	// It fails if AttachContainer would.
-	Containers(engine string) ([]Container, error)
+	Containers(engine string) ([]Attachment, error)
 	// ContainerNetwork returns the network of a container. The error is an
 	// *UnknownError if the container is unknown.
 	ContainerNetwork(id string) (ContainerNetwork, error)

@@ -68,9 +68,9 @@ func (c *Client) Plan(ctx context.Context, tree *Tree) (p Plan, err error) {
 	return p, err
 }
 
-// State returns the node's state, for planning on another host.
-func (c *Client) State(ctx context.Context) (State, error) {
-	return getSlow[State](ctx, c, "/v1/state")
+// State decodes the node's state into a pointer. It is the document of `poplin state`, by which another host plans for the node.
+func (c *Client) State(ctx context.Context, into any) error {
+	return c.callSlow(ctx, http.MethodGet, "/v1/state", nil, into)
 }
 
 // ExplainService explains the frontends and endpoints of a service. The error is
@@ -131,8 +131,8 @@ func (c *Client) RetryCertificates(ctx context.Context, names []string) error {
 }
 
 // AttachContainer connects a container, and returns when its network is there.
-func (c *Client) AttachContainer(ctx context.Context, container Container) (n ContainerNetwork, err error) {
-	err = c.callSlow(ctx, http.MethodPost, "/v1/containers", container, &n)
+func (c *Client) AttachContainer(ctx context.Context, a Attachment) (n ContainerNetwork, err error) {
+	err = c.callSlow(ctx, http.MethodPost, "/v1/containers", a, &n)
 	return n, err
 }
 
@@ -153,8 +153,8 @@ func (c *Client) LabelsFailed(ctx context.Context, id, cause string) error {
 
 // Containers returns the containers of an engine that AttachContainer has connected. It
 // fails if AttachContainer would.
-func (c *Client) Containers(ctx context.Context, engine string) ([]Container, error) {
-	return get[[]Container](ctx, c, "/v1/containers?engine="+url.QueryEscape(engine))
+func (c *Client) Containers(ctx context.Context, engine string) ([]Attachment, error) {
+	return get[[]Attachment](ctx, c, "/v1/containers?engine="+url.QueryEscape(engine))
 }
 
 // ContainerNetwork returns the network of a container. The error is an
@@ -224,4 +224,14 @@ func (c *Client) exchange(ctx context.Context, method, path string, body, answer
 		return &UnknownError{f.Error}
 	}
 	return errors.New(f.Error)
+}
+
+// ReadReport returns the report of a part of the daemon.
+// A missing report is no *UnknownError, because the program has named it, and not its user.
+func ReadReport[Report any](ctx context.Context, c *Client, name string) (Report, error) {
+	report, err := get[Report](ctx, c, "/v1/reports/"+url.PathEscape(name))
+	if unknown, ok := errors.AsType[*UnknownError](err); ok {
+		return report, errors.New(unknown.Message)
+	}
+	return report, err
 }

@@ -2,8 +2,9 @@ package api
 
 import "net/netip"
 
-// Container is a container whose engine calls a plugin for its network.
-type Container struct {
+// Attachment is the request of a plugin to connect a container. It is the format of the socket: the daemon
+// keeps it while the container runs, and lists it for the plugins.
+type Attachment struct {
 	// Namespace is that of the pod, and Inode that of the network namespace. The daemon
 	// sets them.
 	Namespace string `json:"namespace,omitempty"`

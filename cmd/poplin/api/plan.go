@@ -1,13 +1,8 @@
 package api
 
 import (
-	"time"
-
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -20,9 +15,9 @@ type Plan struct {
 	Revision string `json:"revision"`
 	From     string `json:"from,omitempty"`
 	// Consequences are the effects on the cluster, the most important first.
-	Consequences []planner.Consequence `json:"consequences,omitempty"`
-	Operations   []Operation           `json:"operations"`
-	Summary      reconciler.Summary    `json:"summary"`
+	Consequences []Consequence      `json:"consequences,omitempty"`
+	Operations   []Operation        `json:"operations"`
+	Summary      reconciler.Summary `json:"summary"`
 	// Errors say what the revision leaves open without asking for that. They fail the plan, although nodes can run it.
 	Errors schema.Diagnostics `json:"errors,omitempty"`
 	// HeldBack says why the revision must be acknowledged first.
@@ -47,6 +42,42 @@ type Plan struct {
 // others.
 func (p Plan) InSync() bool {
 	return len(p.Operations)+len(p.Consequences) == 0 && p.Waiting == ""
+}
+
+// Consequence is an effect of a revision on the cluster.
+type Consequence struct {
+	What string `json:"what"`
+	// Names has the documents whose number is in What.
+	Names []string `json:"names,omitempty"`
+	// Setting is the field below spec of the Cluster that changes from Before to After, or "".
+	Setting string `json:"setting,omitempty"`
+	Before  string `json:"before,omitempty"`
+	After   string `json:"after,omitempty"`
+	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained", "isolation" or "unmatched".
+	Access string `json:"access,omitempty"`
+	// Project is set for the effects on a Project.
+	Project *ProjectChange `json:"project,omitempty"`
+	// Omitted is the number of consequences that this one stands for, or 0.
+	Omitted  int      `json:"omitted,omitempty"`
+	Severity Severity `json:"severity,omitempty"`
+}
+
+// Severity says how much attention a Consequence needs.
+type Severity string
+
+// The severities, the worst first.
+const (
+	Harmful Severity = "harmful" // an address, a port, access, a pod or a node goes away
+	Warning Severity = "warning" // traffic takes another path, has fewer endpoints, or is newly allowed
+	Info    Severity = "info"
+)
+
+// ProjectChange is what happens to a Project on some nodes.
+type ProjectChange struct {
+	Name string `json:"name"` // NAMESPACE/NAME
+	// Action is "added", "changed", "removed", "renamed", or "unknown" if its files could not be compared.
+	Action string   `json:"action"`
+	Nodes  []string `json:"nodes,omitempty"`
 }
 
 // Operation is one operation of a plan.
@@ -86,24 +117,4 @@ func text(o reconciler.Object) string {
 		return ""
 	}
 	return o.String()
-}
-
-// State is everything that is needed to plan for a node on another host.
-type State struct {
-	APIVersion string `json:"apiVersion"`
-	Kind       string `json:"kind"` // State
-	// Time is when `poplin state` wrote the file.
-	Time time.Time `json:"time,omitzero"`
-	// Documents are those that the node follows.
-	Documents Tree           `json:"documents"`
-	Inputs    planner.Inputs `json:"inputs"`
-	Observed  object.Saved   `json:"observed"`
-	// History lets a plan recognize reverts.
-	History history.Log `json:"history,omitempty"`
-	// Confirmed is set while Documents are on probation. Candidate is a revision that waits for its
-	// probation, or has failed it.
-	Confirmed *Tree `json:"confirmed,omitempty"`
-	Candidate *Tree `json:"candidate,omitempty"`
-	// RevokedClients are still in the confirmed documents, but a later revision has removed them.
-	RevokedClients []string `json:"revokedClients,omitempty"`
 }

@@ -2,9 +2,10 @@ package api
 
 import (
 	"context"
+	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Rollout is the state of a node's newest change of the network, in a cluster with spec.rollout.
@@ -30,10 +31,10 @@ type Rollout struct {
 
 // History lists the last revisions of a node, the newest first.
 type History struct {
-	APIVersion string      `json:"apiVersion"`
-	Kind       string      `json:"kind"` // History
-	Node       string      `json:"node"`
-	Revisions  history.Log `json:"revisions"`
+	APIVersion string         `json:"apiVersion"`
+	Kind       string         `json:"kind"` // History
+	Node       string         `json:"node"`
+	Revisions  []HistoryEntry `json:"revisions"`
 	// Subjects has the subjects of the commits that `poplin sync` knows, by revision.
 	Subjects map[string]string `json:"subjects,omitempty"`
 }
@@ -41,4 +42,59 @@ type History struct {
 // History returns the node's last revisions.
 func (c *Client) History(ctx context.Context) (History, error) {
 	return get[History](ctx, c, "/v1/history")
+}
+
+// Rejected is a revision with errors.
+type Rejected struct {
+	Revision    string             `json:"revision"`
+	Diagnostics schema.Diagnostics `json:"diagnostics"`
+}
+
+// HeldBack is a revision that must be acknowledged.
+type HeldBack struct {
+	Revision string `json:"revision"`
+	Reason   string `json:"reason"`
+	// ByHost says that the revision would take something that the host uses.
+	ByHost bool `json:"byHost,omitempty"`
+	// Since is the earlier revision that made the change, or "".
+	Since string `json:"since,omitempty"`
+}
+
+// Outcome is what became of a revision.
+type Outcome string
+
+// The outcomes.
+const (
+	OutcomeApplied    Outcome = "applied"     // without probation
+	OutcomeProbation  Outcome = "probation"   // not decided yet
+	OutcomeConfirmed  Outcome = "confirmed"   // after probation
+	OutcomeRolledBack Outcome = "rolled-back" // failed its probation
+	OutcomeWithdrawn  Outcome = "withdrawn"   // replaced during its probation
+	OutcomeHeldBack   Outcome = "held-back"
+	OutcomeRejected   Outcome = "rejected"
+	OutcomeRefused    Outcome = "refused" // by `poplin sync`
+)
+
+// HistoryEntry is a revision as one node has seen it.
+type HistoryEntry struct {
+	Time     time.Time `json:"time"`
+	Revision string    `json:"revision"`
+	Digest   string    `json:"digest,omitempty"`
+	Outcome  Outcome   `json:"outcome"`
+	Reason   string    `json:"reason,omitempty"`
+	// Previous is the digest of the revision to which Changes are relative, or "" for the first one.
+	Previous string          `json:"previous,omitempty"`
+	Changes  []HistoryChange `json:"changes,omitempty"`
+	// Additions is a digest of the names of all documents that the revision added.
+	Additions string `json:"additions,omitempty"`
+	// Network is the network digest of a revision that needed probation.
+	Network string `json:"network,omitempty"`
+}
+
+// HistoryChange lists documents of one kind.
+type HistoryChange struct {
+	Kind   string   `json:"kind"`
+	Action string   `json:"action"` // added, changed, removed
+	Count  int      `json:"count"`
+	Names  []string `json:"names"` // the first ones
 }

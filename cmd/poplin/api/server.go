@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/panics"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -33,11 +32,11 @@ type Tree struct {
 
 // InvalidError reports invalid documents.
 type InvalidError struct {
-	Diagnostics []schema.Diagnostic `json:"diagnostics"`
+	Diagnostics schema.Diagnostics `json:"diagnostics"`
 }
 
 func (e *InvalidError) Error() string {
-	return strings.TrimSuffix("invalid documents: "+revision.FirstError(e.Diagnostics), ": ")
+	return strings.TrimSuffix("invalid documents: "+e.Diagnostics.FirstError(), ": ")
 }
 
 // UnknownError reports that an object does not exist. Message may suggest
@@ -186,10 +185,10 @@ type addRoute func(pattern string, answer func(r *http.Request) (any, error))
 // handleReports adds the reports of the daemon's parts.
 func handleReports(b Backend, handle addRoute) {
 	handle("GET /v1/history", func(*http.Request) (any, error) { return b.History(), nil })
-	handle("GET /v1/policies", func(r *http.Request) (any, error) { return b.Policies(r.Context()) })
 	handle("GET /v1/reports/{name}", func(r *http.Request) (any, error) { return b.Report(r.Context(), r.PathValue("name")) })
 
 	// The manual also shows these reports under a shorter route.
+	handle("GET /v1/policies", func(r *http.Request) (any, error) { return b.Report(r.Context(), "policies") })
 	handle("GET /v1/routes", func(r *http.Request) (any, error) { return b.Report(r.Context(), "routes") })
 	handle("GET /v1/projects", func(r *http.Request) (any, error) { return b.Report(r.Context(), "projects") })
 	handle("GET /v1/alerts", func(r *http.Request) (any, error) { return b.Report(r.Context(), "alerts") })
@@ -231,7 +230,7 @@ func handleLists(b Backend, handle addRoute) {
 // handleContainers adds the routes that plugins use.
 func handleContainers(b Backend, handle addRoute) {
 	handle("POST /v1/containers", fromRoot(func(r *http.Request) (any, error) {
-		var c Container
+		var c Attachment
 		if err := json.NewDecoder(r.Body).Decode(&c); err != nil {
 			return nil, fmt.Errorf("request: %w", err)
 		}
@@ -255,8 +254,8 @@ func handleContainers(b Backend, handle addRoute) {
 
 // failure is the body of an error response.
 type failure struct {
-	Error       string              `json:"error"`
-	Diagnostics []schema.Diagnostic `json:"diagnostics,omitempty"`
+	Error       string             `json:"error"`
+	Diagnostics schema.Diagnostics `json:"diagnostics,omitempty"`
 }
 
 func reply(w http.ResponseWriter, value any, err error) {

@@ -20,8 +20,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -34,7 +32,7 @@ type fakeDaemon struct {
 
 	status Status
 	plan   Plan
-	state  State
+	state  fakeState
 	err    error
 
 	asked []string
@@ -56,7 +54,7 @@ func (f *fakeDaemon) Plan(_ context.Context, tree *Tree) (Plan, error) {
 	f.tree = tree
 	return f.plan, f.err
 }
-func (f *fakeDaemon) State(context.Context) (State, error) { return f.state, f.err }
+func (f *fakeDaemon) State(context.Context) (any, error) { return f.state, f.err }
 func (f *fakeDaemon) ExplainService(_ context.Context, namespace, name string) (ServiceExplanation, error) {
 	return ServiceExplanation{Namespace: namespace, Name: name, Selector: map[string]string{"app": "web"}}, f.err
 }
@@ -71,15 +69,15 @@ func (f *fakeDaemon) Reload(context.Context) error { return f.note("reload") }
 func (f *fakeDaemon) Ack(revision string) error    { return f.note("ack " + revision) }
 func (f *fakeDaemon) Release(what string) error    { return f.note("release " + what) }
 
-func (f *fakeDaemon) AttachContainer(_ context.Context, c Container) (ContainerNetwork, error) {
+func (f *fakeDaemon) AttachContainer(_ context.Context, c Attachment) (ContainerNetwork, error) {
 	return ContainerNetwork{MTU: 1450}, f.note("attach " + c.ID)
 }
 func (f *fakeDaemon) DetachContainer(id string) error { return f.note("detach " + id) }
 func (f *fakeDaemon) LabelContainer(id string, labels map[string]string) error {
 	return f.note(fmt.Sprint("label ", id, " ", labels))
 }
-func (f *fakeDaemon) Containers(engine string) ([]Container, error) {
-	return []Container{{ID: "1f", Engine: engine}}, f.err
+func (f *fakeDaemon) Containers(engine string) ([]Attachment, error) {
+	return []Attachment{{ID: "1f", Engine: engine}}, f.err
 }
 func (f *fakeDaemon) ContainerNetwork(id string) (ContainerNetwork, error) {
 	return ContainerNetwork{}, f.note("network " + id)
@@ -114,23 +112,29 @@ func serve(t *testing.T, b Backend) *Client {
 
 var sameAddresses = cmp.Comparer(func(a, b netip.Addr) bool { return a == b })
 
+// fakeState has the parts of a state whose encoding is not plain.
+type fakeState struct {
+	Inputs   compile.Host
+	Observed object.Saved
+}
+
 func TestStatusAndState(t *testing.T) {
 	at := time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 	link := object.Link{Name: "poplin-br0", Type: object.LinkBridge, MTU: 1472}
 	daemon := &fakeDaemon{
 		status: Status{
 			APIVersion: APIVersion, Kind: "Status", Node: "node-1", Ready: true, Accepted: &at,
-			Rejected: &revision.Rejected{Revision: "main@bad", Diagnostics: []schema.Diagnostic{{Severity: schema.Error, File: "a.yaml", Line: 3, Message: "no"}}},
-			Pods:     []Pod{{Namespace: "default", Name: "web", Addresses: []netip.Addr{netip.MustParseAddr("10.244.1.2")}}},
-			Dropped:  map[string]int{"short": 2},
+			Rejected: &Rejected{Revision: "main@bad",
+				Diagnostics: []schema.Diagnostic{{Severity: schema.Error, File: "a.yaml", Line: 3, Message: "no"}}},
+			Pods:    []Pod{{Namespace: "default", Name: "web", Addresses: []netip.Addr{netip.MustParseAddr("10.244.1.2")}}},
+			Dropped: map[string]int{"short": 2},
 		},
-		state: State{
-			APIVersion: APIVersion, Kind: "State",
-			Inputs: planner.Inputs{Host: compile.Host{
+		state: fakeState{
+			Inputs: compile.Host{
 				Node:         "node-1",
 				Underlay:     compile.Underlay{Link: "eth0", MTU: 1500, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}},
 				PodAddresses: map[schema.Name][]netip.Addr{{Namespace: "default", Name: "web"}: {netip.MustParseAddr("10.244.1.2")}},
-			}},
+			},
 			Observed: object.Saved{State: reconciler.NewState(&reconciler.Group{Name: "observed", Objects: []reconciler.Object{link}})},
 		},
 	}
@@ -142,8 +146,8 @@ func TestStatusAndState(t *testing.T) {
 	if diff := cmp.Diff(daemon.status, status, sameAddresses); diff != "" {
 		t.Errorf("status:\n%s", diff)
 	}
-	state, err := client.State(t.Context())
-	if err != nil {
+	var state fakeState
+	if err := client.State(t.Context(), &state); err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(daemon.state.Inputs.PodAddresses, state.Inputs.PodAddresses, sameAddresses); diff != "" || state.Inputs.Underlay.Link != "eth0" {
@@ -224,7 +228,7 @@ func TestCommandArguments(t *testing.T) {
 func TestContainers(t *testing.T) {
 	daemon := &fakeDaemon{}
 	client := serve(t, daemon)
-	_, err := client.AttachContainer(t.Context(), Container{ID: "1f"})
+	_, err := client.AttachContainer(t.Context(), Attachment{ID: "1f"})
 	err = errors.Join(err, client.LabelContainer(t.Context(), "1f", map[string]string{"a": "b"}), client.DetachContainer(t.Context(), "1f"))
 	want := []string{"attach 1f", "label 1f map[a:b]", "detach 1f"}
 	if os.Geteuid() != 0 {

@@ -6,8 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 )
@@ -43,21 +42,21 @@ type Status struct {
 	// Updating says that the kernel may not have all that this status shows yet.
 	Updating bool `json:"updating,omitempty"`
 	// Waiting says what the daemon waits for, or "".
-	Waiting  string             `json:"waiting,omitempty"`
-	Revision string             `json:"revision"`
-	Digest   string             `json:"digest"`
-	Accepted *time.Time         `json:"accepted,omitempty"`
-	Applied  *time.Time         `json:"applied,omitempty"`
-	Source   Source             `json:"source"`
-	Rejected *revision.Rejected `json:"rejected"`
-	HeldBack *revision.HeldBack `json:"heldBack"`
-	Underlay Underlay           `json:"underlay"`
-	Overlay  Overlay            `json:"overlay"`
-	Subnets  []Subnet           `json:"subnets"`
-	Claims   []Claim            `json:"claims"`
-	Peers    []Peer             `json:"peers"`
-	Pods     []Pod              `json:"pods"`
-	Services int                `json:"services"`
+	Waiting  string     `json:"waiting,omitempty"`
+	Revision string     `json:"revision"`
+	Digest   string     `json:"digest"`
+	Accepted *time.Time `json:"accepted,omitempty"`
+	Applied  *time.Time `json:"applied,omitempty"`
+	Source   Source     `json:"source"`
+	Rejected *Rejected  `json:"rejected"`
+	HeldBack *HeldBack  `json:"heldBack"`
+	Underlay Underlay   `json:"underlay"`
+	Overlay  Overlay    `json:"overlay"`
+	Subnets  []Subnet   `json:"subnets"`
+	Claims   []Claim    `json:"claims"`
+	Peers    []Peer     `json:"peers"`
+	Pods     []Pod      `json:"pods"`
+	Services int        `json:"services"`
 	// Endpoints and EndpointsReady count the endpoints of all services.
 	Endpoints      int            `json:"endpoints"`
 	EndpointsReady int            `json:"endpointsReady"`

@@ -53,7 +53,7 @@ func newChangingWorld() *changingWorld {
 	for i := range w.servers {
 		s := New(w.zone, nil, slog.New(slog.DiscardHandler))
 		s.SetIdentifier(w)
-		s.senders.held = map[bool]int{false: maxHeld, true: maxHeld} // so no query waits, and both servers see the same time
+		s.senders.waiting = map[bool]int{false: maxWaiting, true: maxWaiting} // so no query waits, and both servers see the same time
 		w.servers[i] = &udpServer{Server: s, packed: packedReplies{}}
 	}
 	return w

@@ -22,12 +22,12 @@ type localNamer interface {
 }
 
 const (
-	// holdTime is how long a query waits for its sender to be known. Docker's DNS waits 4 seconds for a reply.
-	holdTime = 3 * time.Second
-	// holdPause is how long the queries of a client that stayed unknown are not held again, if no container changes.
-	holdPause = 30 * time.Second
-	// maxHeld limits the held queries of allowed clients, and apart from them those of others.
-	maxHeld = 512
+	// maxWait is how long a query waits for its sender to be known. Docker's DNS waits 4 seconds for a reply.
+	maxWait = 3 * time.Second
+	// waitPause is how long the queries of a client that stayed unknown do not wait again, if no container changes.
+	waitPause = 30 * time.Second
+	// maxWaiting limits the waiting queries of allowed clients, and apart from them those of others.
+	maxWaiting = 512
 )
 
 // sender is the client that sent a query.
@@ -37,12 +37,12 @@ type sender struct {
 	unknown   bool   // it may be a container whose namespace is not known
 }
 
-// senders holds the queries of unknown clients.
+// senders delays the queries of unknown clients.
 type senders struct {
 	identifier Identifier
 
 	mu      sync.Mutex
-	held    map[bool]int // by whether the client is allowed
+	waiting map[bool]int // by whether the client is allowed
 	expired map[netip.Addr]expiry
 }
 
@@ -52,10 +52,10 @@ type expiry struct {
 	pending <-chan struct{}
 }
 
-// SetIdentifier makes the server hold the first queries of a container until the identifier knows it.
+// SetIdentifier makes the server delay the first queries of a container until the identifier knows it.
 // Programs such as nginx resolve a name once, at their start. It must be called before Run.
 func (s *Server) SetIdentifier(i Identifier) {
-	s.senders = senders{identifier: i, held: map[bool]int{}, expired: map[netip.Addr]expiry{}}
+	s.senders = senders{identifier: i, waiting: map[bool]int{}, expired: map[netip.Addr]expiry{}}
 }
 
 // identify returns what is known about a client now.
@@ -78,17 +78,17 @@ func (s *senders) isLocalName(client netip.Addr, name string) bool {
 	return ok && namer.IsLocalName(client, name)
 }
 
-// awaitSender waits until a client is known, but not longer than holdTime.
+// awaitSender waits until a client is known, but not longer than maxWait.
 func (s *Server) awaitSender(r request) sender {
 	client, server := r.client, r.server
 	from, pending := s.identify(client, server)
-	if pending == nil || !s.senders.hold(client, from, pending) {
+	if pending == nil || !s.senders.beginWait(client, from, pending) {
 		return from
 	}
 	defer s.senders.release(from)
 	r.beforeWaiting()
 
-	timeout := time.After(holdTime)
+	timeout := time.After(maxWait)
 	for pending != nil {
 		select {
 		case <-pending:
@@ -103,30 +103,30 @@ func (s *Server) awaitSender(r request) sender {
 	return from
 }
 
-// hold reports whether a query may wait. The caller then calls release.
-func (s *senders) hold(client netip.Addr, from sender, pending <-chan struct{}) bool {
+// beginWait reports whether a query may wait. The caller then calls release.
+func (s *senders) beginWait(client netip.Addr, from sender, pending <-chan struct{}) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	last := s.expired[client]
-	if s.held[from.allowed] >= maxHeld || last.pending == pending && time.Since(last.at) < holdPause {
+	if s.waiting[from.allowed] >= maxWaiting || last.pending == pending && time.Since(last.at) < waitPause {
 		return false
 	}
-	s.held[from.allowed]++
+	s.waiting[from.allowed]++
 	return true
 }
 
 func (s *senders) release(from sender) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held[from.allowed]--
+	s.waiting[from.allowed]--
 }
 
 func (s *senders) expire(client netip.Addr, pending <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(s.expired) >= maxHeld {
+	if len(s.expired) >= maxWaiting {
 		clear(s.expired)
 	}
 	s.expired[client] = expiry{time.Now(), pending}

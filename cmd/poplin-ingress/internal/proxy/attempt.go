@@ -147,7 +147,7 @@ func (a *attempt) trace(ctx context.Context) *httptrace.ClientTrace {
 		GotFirstResponseByte: func() {
 			a.update(func() { a.reached.answered = true })
 			if conn, ok := a.progress().conn.(*singleUseConn); ok {
-				conn.holdUpload(ctx)
+				conn.keepOpenForUpload(ctx)
 			}
 		},
 	}

@@ -93,8 +93,8 @@ func (c *singleUseConn) isSent() bool {
 	}
 }
 
-// holdUpload keeps the connection open until ctx ends, if the request is not sent yet.
-func (c *singleUseConn) holdUpload(ctx context.Context) {
+// keepOpenForUpload keeps the connection open until ctx ends, if the request is not sent yet.
+func (c *singleUseConn) keepOpenForUpload(ctx context.Context) {
 	if !c.isSent() {
 		c.isHeld.Store(true)
 		context.AfterFunc(ctx, func() {

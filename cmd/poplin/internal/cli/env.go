@@ -9,7 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/listing"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
@@ -51,7 +50,7 @@ func writeHistory(w io.Writer, h api.History) {
 
 	for _, e := range h.Revisions {
 		outcome := strings.ReplaceAll(string(e.Outcome), "-", " ")
-		if e.Outcome == history.Probation {
+		if e.Outcome == api.OutcomeProbation {
 			outcome = "on probation"
 		}
 		if e.Reason != "" {

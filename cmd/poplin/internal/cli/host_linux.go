@@ -7,13 +7,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/daemon"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/daemon"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plugin"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
-	"github.com/poplin-net/poplin/cmd/poplin/plugin"
 )
 
 // runPlugin answers a container engine, and reports whether one has called.

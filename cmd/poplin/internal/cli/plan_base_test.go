@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	nodeplan "github.com/poplin-net/poplin/cmd/poplin/internal/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -216,20 +216,20 @@ func TestPlanOnOtherMachine(t *testing.T) {
 }
 
 // writeState saves the state of alpha, which follows the documents in network and has a container with the label app=db.
-func writeState(t *testing.T, written time.Time, log ...history.Entry) {
+func writeState(t *testing.T, written time.Time, log ...api.HistoryEntry) {
 	t.Helper()
 	tree, err := source.Read("network")
 	must(t, err)
 
-	in := planner.Inputs{Gossip: true, Host: compile.Host{Node: "alpha", RunDir: "/run/poplin"}}
+	in := round.Inputs{Gossip: true, Host: compile.Host{Node: "alpha", RunDir: "/run/poplin"}}
 	in.Underlay = compile.Underlay{Link: "eth0", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, MTU: 1500}
 	in.Members.Joined = true
 	in.Members.Claims = []ledger.ClaimStatus{{Prefix: netip.MustParsePrefix("10.244.1.0/24"), Stage: ledger.Confirmed}}
-	in.Containers = []planner.Container{{Pod: record.Pod{
+	in.Containers = []round.Container{{Pod: record.Pod{
 		Namespace: "default", Name: "db-alpha", Engine: "cni", Labels: map[string]string{"app": "db"},
 	}}}
 
-	text, err := json.Marshal(api.State{
+	text, err := json.Marshal(nodeplan.State{
 		APIVersion: api.APIVersion, Kind: "State", Time: written, Inputs: in, History: log,
 		Documents: api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files},
 	})
@@ -263,7 +263,7 @@ func TestPlanBaseThatIsHeldBack(t *testing.T) {
 	inClone(t)
 	sh(t, `for i in $(seq 9); do echo "--- {apiVersion: v1, kind: Service, metadata: {name: s$i}, spec: {ports: [{port: 80}]}}"; done \
 		>network/more.yaml`)
-	writeState(t, time.Now(), history.Entry{Revision: "4f2c9e1", Outcome: history.HeldBack, Reason: "it removes 9"})
+	writeState(t, time.Now(), api.HistoryEntry{Revision: "4f2c9e1", Outcome: api.OutcomeHeldBack, Reason: "it removes 9"})
 
 	sh(t, "rm network/more.yaml; "+addPort)
 	expect(t, "plan --base HEAD --fail-on harmful --state state.json network", 1,
@@ -285,9 +285,9 @@ func TestPlanSaysAgeOfState(t *testing.T) {
 func TestPlanMarkdown(t *testing.T) {
 	p := samplePlan()
 	p.HeldBack, p.Rollout = "it changes the clusterIP of default/web; add `clusterIP: 10.96.0.9` to keep it", "on probation"
-	p.Consequences = []planner.Consequence{{What: "Nodes: 1 added", Names: []string{"node-10"}, Severity: planner.Warning}}
+	p.Consequences = []api.Consequence{{What: "Nodes: 1 added", Names: []string{"node-10"}, Severity: api.Warning}}
 	for i := range 12 {
-		p.Consequences = append(p.Consequences, planner.Consequence{What: fmt.Sprint("web-", i, " is gone"), Severity: planner.Harmful})
+		p.Consequences = append(p.Consequences, api.Consequence{What: fmt.Sprint("web-", i, " is gone"), Severity: api.Harmful})
 	}
 	p.Notes = []string{"@all #1 <img src=x> [a](b) *c*.yaml", "``a`\n/close", strings.Repeat("long ", 100)}
 

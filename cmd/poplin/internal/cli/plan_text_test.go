@@ -7,7 +7,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 )
@@ -25,11 +24,12 @@ func samplePlan() api.Plan {
 	return api.Plan{
 		Node: "node-1", Revision: "main@88ab01d", From: "main@4f2c9e1",
 		Notes: []string{"the daemon is not running, so changes to the tunnel are not shown"}, Conflicts: []record.Problem{{What: "link br0 already exists and was not created by poplin", Remedy: "ip link delete br0"}},
-		Consequences: []planner.Consequence{
-			{What: "default/web loses all its endpoints", Severity: planner.Harmful},
-			{What: "node-9 leaves: 1 service loses an endpoint", Names: []string{"default/web"}, Severity: planner.Warning},
-			{What: "Nodes: 1 added", Names: []string{"node-10"}, Severity: planner.Info},
-			{What: "Pods: 4 removed", Names: []string{"default/web-1", "default/web-2", "default/web-3", "default/web-4"}, Severity: planner.Info},
+		Consequences: []api.Consequence{
+			{What: "default/web loses all its endpoints", Severity: api.Harmful},
+			{What: "node-9 leaves: 1 service loses an endpoint", Names: []string{"default/web"}, Severity: api.Warning},
+			{What: "Nodes: 1 added", Names: []string{"node-10"}, Severity: api.Info},
+			{What: "Pods: 4 removed", Names: []string{"default/web-1", "default/web-2", "default/web-3", "default/web-4"},
+				Severity: api.Info},
 		},
 		Operations: []api.Operation{
 			{
@@ -60,13 +60,13 @@ func TestPlanText(t *testing.T) {
 	waiting := api.Plan{Node: "node-1", Revision: "main@4f2c9e1", Waiting: "another node to answer", Withheld: 90}
 	many := api.Plan{Node: "node-1", Revision: "main@4f2c9e1"}
 	for i := range 12 {
-		many.Consequences = append(many.Consequences, planner.Consequence{
-			What: fmt.Sprintf("default/web-%d loses all its endpoints", i), Severity: planner.Harmful,
+		many.Consequences = append(many.Consequences, api.Consequence{
+			What: fmt.Sprintf("default/web-%d loses all its endpoints", i), Severity: api.Harmful,
 		})
 	}
-	many.Consequences = append(many.Consequences, planner.Consequence{
+	many.Consequences = append(many.Consequences, api.Consequence{
 		What: "dns.ndots: 3 → 1: pods look up names with fewer dots in the search domains first", Setting: "dns.ndots",
-		Severity: planner.Harmful,
+		Severity: api.Harmful,
 	})
 	held := samplePlan()
 	held.HeldBack = "it removes 9 of 12 documents, and the limit is 6"

@@ -14,7 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/problems/manual"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/problems/manual"
 )
 
 func readAPIReference(t *testing.T) string {

@@ -9,7 +9,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -46,12 +45,12 @@ func TestPoliciesText(t *testing.T) {
 
 // TestLossesHideNoGains checks that each kind of access has its own limit in a plan.
 func TestLossesHideNoGains(t *testing.T) {
-	var list []planner.Consequence
+	var list []api.Consequence
 	for range plan.MaxConsequences + 2 {
-		list = append(list, planner.Consequence{What: "loss", Severity: planner.Harmful, Access: "lost"})
+		list = append(list, api.Consequence{What: "loss", Severity: api.Harmful, Access: "lost"})
 	}
-	list = append(list, planner.Consequence{What: "40 more", Severity: planner.Harmful, Access: "lost", Omitted: 40})
-	list = append(list, planner.Consequence{What: "gain", Severity: planner.Harmful, Access: "gained"})
+	list = append(list, api.Consequence{What: "40 more", Severity: api.Harmful, Access: "lost", Omitted: 40})
+	list = append(list, api.Consequence{What: "gain", Severity: api.Harmful, Access: "gained"})
 
 	var out strings.Builder
 	plan.WriteConsequences(&out, list, false)

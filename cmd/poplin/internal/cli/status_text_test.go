@@ -9,7 +9,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/schema"
@@ -96,12 +95,12 @@ func TestStatusText(t *testing.T) {
 	waiting := api.Status{Node: "node-1", Version: "v0.3.0", Started: *before(5 * time.Second), Ready: true, Waiting: "documents", Source: api.Source{State: "waiting", Path: "/etc/poplin/config"}}
 	trouble := sampleStatus()
 	trouble.InSync, trouble.InsecureFlags = false, []string{"--exec-probes", "--unencrypted-gossip"}
-	trouble.Rejected = &revision.Rejected{Revision: "main@bad", Diagnostics: []schema.Diagnostic{
+	trouble.Rejected = &api.Rejected{Revision: "main@bad", Diagnostics: []schema.Diagnostic{
 		{Severity: schema.Warning, File: "a.yaml", Line: 1, Message: "a selector that matches nothing"},
 		{Severity: schema.Error, File: "web.yaml", Line: 3, Message: "unknown field \"frob\""},
 		{Severity: schema.Error, File: "web.yaml", Line: 9, Message: "no such thing"},
 	}}
-	trouble.HeldBack = &revision.HeldBack{Revision: "main@less", Reason: "it removes 9 of 12 documents, and the limit is 6"}
+	trouble.HeldBack = &api.HeldBack{Revision: "main@less", Reason: "it removes 9 of 12 documents, and the limit is 6"}
 	trouble.Source = api.Source{State: "missing", Path: "/etc/poplin/config", Polling: true}
 	trouble.Claims = []api.Claim{{Subnet: netip.MustParsePrefix("10.244.5.0/24"), Class: "proposed"}, {Subnet: netip.MustParsePrefix("10.244.6.0/24"), Class: "confirmed"}}
 	for name, c := range map[string]struct {

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/report"
 	"github.com/poplin-net/poplin/schema/source"
 )
 

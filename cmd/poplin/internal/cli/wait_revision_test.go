@@ -6,13 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -70,7 +69,7 @@ func TestRolloutOutcomes(t *testing.T) {
 		},
 		"held without spec.rollout": {
 			change: func(s *api.Status) {
-				s.Rollout, s.Source.Revision, s.HeldBack = nil, "bbbbbbb", &revision.HeldBack{Revision: "bbbbbbb", Reason: "why"}
+				s.Rollout, s.Source.Revision, s.HeldBack = nil, "bbbbbbb", &api.HeldBack{Revision: "bbbbbbb", Reason: "why"}
 			},
 			code: exit.HeldBack,
 		},

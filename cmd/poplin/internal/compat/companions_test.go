@@ -10,7 +10,7 @@ func TestCompatibleCompanionKeys(t *testing.T) {
 		"deploy-feed":         "cmd/internal/deploy.Feed",
 		"deploy-report":       "cmd/internal/deploy.Report",
 		"deploy-manifest":     "cmd/internal/deploy.Manifest",
-		"deploy-state":        "cmd/poplin-deploy/internal/project.state",
+		"deploy-state":        "cmd/poplin-deploy/internal/state.State",
 		"deploy-inventory":    "cmd/poplin-deploy/internal/files.inventory",
 		"deploy-order":        "cmd/internal/deploy.Order",
 		"deploy-hold":         "cmd/poplin-deploy/internal/hold.Record",
@@ -24,7 +24,7 @@ func TestCompatibleCompanionKeys(t *testing.T) {
 		"notify-report":       "cmd/internal/notify.Report",
 		"notify-state":        "cmd/poplin-notify.savedState",
 		"notify-webhook":      "cmd/poplin-notify.webhookBody",
-		"sync-pulled":         "cmd/poplin/internal/sync/gitsync.pullRecord",
+		"sync-pulled":         "cmd/poplin/internal/gitsync.pullRecord",
 	} {
 		keys = append(keys, jsonKeys(name, lookup(t, qualified).Type())...)
 	}

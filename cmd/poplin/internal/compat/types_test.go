@@ -65,12 +65,12 @@ func must(t *testing.T, err error) {
 // `poplin sync`, the proxy and the notifier, and of gossip, by their names in the fixture.
 var jsonTypes = map[string]string{
 	"version": "cmd/poplin/internal/cli/cmdutil.Build", "validate": "cmd/poplin/internal/cli/validate.Result",
-	"netavark": "cmd/poplin/plugin.status",
-	"status":   "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/api.State",
+	"netavark": "cmd/poplin/internal/plugin.status",
+	"status":   "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/internal/plan.State",
 	"explain-service": "cmd/poplin/api.ServiceExplanation", "explain-packet": "cmd/poplin/api.PacketExplanation",
 	"env": "cmd/poplin/api.Environment", "tree": "cmd/poplin/api.Tree", "error": "cmd/poplin/api.failure",
-	"container": "cmd/poplin/api.Container", "container-network": "cmd/poplin/api.ContainerNetwork",
-	"explain-problem": "cmd/poplin/internal/problems/manual.Entry",
+	"container": "cmd/poplin/api.Attachment", "container-network": "cmd/poplin/api.ContainerNetwork",
+	"explain-problem": "cmd/poplin/internal/health/problems/manual.Entry",
 	"ports":           "cmd/poplin/internal/subjects/firewall/view.Ports",
 	"ports-question":  "cmd/poplin/internal/subjects/firewall.question",
 	"ports-answer":    "cmd/poplin/internal/subjects/firewall.answer",
@@ -105,10 +105,10 @@ var jsonTypes = map[string]string{
 
 	"discovery": "cmd/poplin/internal/subjects/scraping.group",
 
-	"sync-status":   "cmd/poplin/internal/sync/syncstate.Status",
-	"sync-settings": "cmd/poplin/internal/sync/gitsync.Settings",
-	"sync-request":  "cmd/poplin/internal/sync/gitsync.Request",
-	"sync-outcome":  "cmd/poplin/internal/sync/gitsync.Outcome",
+	"sync-status":   "cmd/internal/syncstate.Status",
+	"sync-settings": "cmd/poplin/internal/gitsync.Settings",
+	"sync-request":  "cmd/poplin/internal/gitsync.Request",
+	"sync-outcome":  "cmd/poplin/internal/gitsync.Outcome",
 
 	"ingress-table":       "cmd/poplin-ingress.savedTable",
 	"ingress-report":      "cmd/internal/ingress.Report",
@@ -145,7 +145,7 @@ func TestCompatibleJSONKeys(t *testing.T) {
 // A code that is only declared, or only compared with, does not count.
 func TestCompatibleProblemCodes(t *testing.T) {
 	codeType := lookup(t, "overlay/record.ProblemCode").Type()
-	syncCodeType := lookup(t, "cmd/poplin/internal/sync/syncstate.WarningCode").Type() // the daemon passes these on
+	syncCodeType := lookup(t, "cmd/internal/syncstate.WarningCode").Type() // the daemon passes these on
 
 	var codes []string
 	for _, p := range load(t) {

@@ -12,6 +12,8 @@ import (
 type View struct {
 	// Name is the argument of the command. Help describes it in lines of up to 61 characters.
 	Name, Help string
+	// Position orders the views of subjects in the help text, from the host up to the applications.
+	Position int
 
 	// Write prints a part of the node's status into a table. --watch and --check work as they do for the whole status.
 	Write func(w io.Writer, s api.Status, now time.Time)

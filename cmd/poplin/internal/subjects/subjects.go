@@ -1,31 +1,61 @@
-// Package subjects lists the rules of all subjects. A subject is a feature with a folder of its own below this one.
-// It has up to three parts, and each part is named in one list:
+// Package subjects has the portable list of the subjects. A subject is a feature with a folder of its own below this one.
+// It has up to three parts:
 //
-//	folder         part                                    contract          list
-//	SUBJECT/rules  what a revision changes, and may not    contract.Rules    Rules, in this package
-//	SUBJECT        what works beside the daemon's rounds   rounds.Component  daemon/component.go
-//	SUBJECT/view   a part of `poplin status`               display.View      cli/status/views.go
+//	folder         part                                    types                            list
+//	SUBJECT/rules  what a revision changes, and may not    guard.Rules, consequence.Rules   this package
+//	SUBJECT/view   its part of `poplin status` or `wait`   display.View                     this package
+//	SUBJECT        what works beside the daemon's rounds   contract.Subject                 daemon/subjects.go
 //
 // Rules and views are separate packages because they must compile for macOS, where there is no daemon.
-// Admission, rollouts and the planner import this package, and no subject.
+// No stage imports a subject or a list: the daemon and the commands pass Guards and Plans to the stages.
 package subjects
 
 import (
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	firewall "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
-	members "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/rules"
-	mesh "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/rules"
-	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/rules"
-	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/rules"
-	web "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/rules"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
+	firewallrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
+	firewallview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
+	membersrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/rules"
+	meshrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/rules"
+	policiesrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/rules"
+	policiesview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
+	projectsrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/rules"
+	projectsview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
+	webrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/rules"
+	webview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/view"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// Rules has the rules of each subject. A plan lists effects in this order, and a guard names the first reason.
-var Rules = []contract.Rules{
-	mesh.Rules,
-	projects.Rules,
-	policies.Rules,
-	web.Rules,
-	members.Rules,
-	firewall.Rules,
+// subject has the portable parts of a subject. Each may be missing.
+type subject struct {
+	guards guard.Rules
+	plan   consequence.Rules
+	view   display.View
+}
+
+// list has all subjects. A plan lists consequences in this order, and admission names the first reason of a kind.
+var list = []subject{
+	{guards: meshrules.Guards, plan: meshrules.Plan},
+	{guards: projectsrules.Guards, plan: projectsrules.Plan, view: projectsview.View},
+	{guards: policiesrules.Guards, plan: policiesrules.Plan, view: policiesview.View},
+	{guards: webrules.Guards, plan: webrules.Plan, view: webview.View},
+	{plan: membersrules.Plan},
+	{guards: firewallrules.Guards, plan: firewallrules.Plan, view: firewallview.View},
+}
+
+// Guards is what the subjects add to the decision about a revision.
+var Guards guard.Subjects = lists.Map(list, func(s subject) guard.Rules { return s.guards })
+
+// Plans is what the subjects add to plans.
+var Plans = consequence.Subjects{Rules: lists.Map(list, func(s subject) consequence.Rules { return s.plan }), Guards: Guards}
+
+// Views returns the subjects' parts of `poplin status`, in the order of the help text.
+func Views() []display.View {
+	views := lists.Map(list, func(s subject) display.View { return s.view })
+	views = slices.DeleteFunc(views, func(v display.View) bool { return v.Name == "" })
+	slices.SortFunc(views, func(a, b display.View) int { return a.Position - b.Position })
+	return views
 }

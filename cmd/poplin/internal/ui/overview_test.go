@@ -8,11 +8,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/alerts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -98,7 +97,7 @@ var verdicts = []struct {
 		s.Peers[0].Health = healthWith(record.Problem{Code: "overlay-silent", Subject: "peers", What: "c is silent", Critical: true})
 	}, "critical: The cluster needs attention; on b: c is silent; b critical"},
 	{func(s *api.Status) {
-		s.Rejected = &revision.Rejected{Revision: "2222222"}
+		s.Rejected = &api.Rejected{Revision: "2222222"}
 		s.Peers[0].Rejected = &record.Rejection{Revision: "2222222"}
 		report(s, record.Problem{Subject: "revision 2222222", What: "rejected", Critical: true}, 0)
 	}, "critical: The newest revision is not in force; on a, b: rejected; revision 2222222 is rejected on a, b"},
@@ -108,7 +107,7 @@ var verdicts = []struct {
 		s.Peers[1].Health = healthWith(record.Problem{Subject: "revision 2222222", What: "failed", Critical: true})
 	}, "critical: The newest revision is not in force; on c: failed; revision 2222222 is rolled back on c"},
 	{func(s *api.Status) {
-		s.HeldBack = &revision.HeldBack{Revision: "2222222", Reason: "it removes all"}
+		s.HeldBack = &api.HeldBack{Revision: "2222222", Reason: "it removes all"}
 		report(s, record.Problem{Subject: "revision 2222222", What: "held", Critical: true})
 	}, "critical: The newest revision is not in force; on a: held; revision 2222222 is held back on a"},
 	{func(s *api.Status) {

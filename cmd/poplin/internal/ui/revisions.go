@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 )
 
 // stateLevels has the level of each state that is not Critical.

@@ -12,39 +12,28 @@ import (
 
 	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// Published is an entry of ports that other hosts may dial.
-type Published struct {
-	// Ports are those of the host. The range is zero if Docker chooses the port, or if only the host knows its variable.
-	Ports schema.Ports
-	// Address is not valid if the entry names none.
-	Address netip.Addr
-	// HasVariable says that the .env of a host may give the entry another address or port.
-	HasVariable bool
-	// Entry is the entry in YAML's flow style, with its variables.
-	Entry string
-}
-
 // ReadPublished returns the ports that the enabled services of a Project publish, except for those on loopback addresses.
 // Variables have their defaults, or the values of a committed .env. It skips invalid files, which CheckProjects reports.
-func ReadPublished(dir string, p *schema.Project, work *clone.WorkTree) []Published {
-	return slices.DeleteFunc(readPublished(dir, p, work), func(port Published) bool { return port.Address.IsLoopback() })
+func ReadPublished(dir string, p *schema.Project, work *clone.WorkTree) []consequence.PublishedPort {
+	return slices.DeleteFunc(readPublished(dir, p, work), func(port consequence.PublishedPort) bool { return port.Address.IsLoopback() })
 }
 
 // ReadHostPorts returns the ports that a Project takes on its hosts, at any address.
 func ReadHostPorts(dir string, p *schema.Project, work *clone.WorkTree) []schema.Ports {
-	return lists.Map(readPublished(dir, p, work), func(port Published) schema.Ports { return port.Ports })
+	return lists.Map(readPublished(dir, p, work), func(port consequence.PublishedPort) schema.Ports { return port.Ports })
 }
 
-func readPublished(dir string, p *schema.Project, work *clone.WorkTree) []Published {
+func readPublished(dir string, p *schema.Project, work *clone.WorkTree) []consequence.PublishedPort {
 	c := newProjectChecker(p, work)
 	c.useVariables(os.DirFS(filepath.Join(dir, p.Path)), committedDotEnv(dir, p, work))
 	c.check(dir)
 
-	var found []Published
+	var found []consequence.PublishedPort
 	for _, name := range slices.Sorted(maps.Keys(c.services)) {
 		s := c.services[name]
 		if !c.isEnabled(s) || s.networkMode() == "host" { // Docker discards the ports of such a service
@@ -72,11 +61,11 @@ func committedDotEnv(dir string, p *schema.Project, work *clone.WorkTree) []byte
 }
 
 // parsePublished returns false for an entry that compose refuses.
-func parsePublished(v deployer.Value) (Published, bool) {
+func parsePublished(v deployer.Value) (consequence.PublishedPort, bool) {
 	likely := splitPort(v, v.Expand)
 	certain := splitPort(v, deployer.MaskVariables)
 
-	p := Published{Entry: parsePort(v).Entry}
+	p := consequence.PublishedPort{Entry: parsePort(v).Entry}
 	p.Address, _ = netip.ParseAddr(strings.Trim(likely.address, "[]")) // most entries have none
 
 	// A variable that stands alone may have the whole entry.

@@ -9,7 +9,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 )
 
 // Clone is the user's own clone of the documents.

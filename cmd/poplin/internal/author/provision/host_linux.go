@@ -14,7 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/notify"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 	"github.com/poplin-net/poplin/schema/source"
 )
 

@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/rules"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -63,13 +62,13 @@ func cachedLayouts(read compose.ReadFile) func(*schema.Project) compose.Layout {
 
 // isChanged reports whether a plan makes a host deploy a Project.
 func isChanged(p *api.Plan, project *schema.Project) bool {
-	return slices.ContainsFunc(p.Consequences, func(c planner.Consequence) bool {
+	return slices.ContainsFunc(p.Consequences, func(c api.Consequence) bool {
 		if c.Project == nil || c.Project.Name != project.Meta.Name.String() || len(c.Project.Nodes) == 0 {
 			return false
 		}
 
 		action := c.Project.Action
-		return action == "added" || action == "renamed" || (action == "changed" && c.Severity != planner.Info)
+		return action == "added" || action == "renamed" || (action == "changed" && c.Severity != api.Info)
 	})
 }
 
@@ -135,8 +134,8 @@ func (d dataChange) warnOfImageVolumes(gone string) {
 
 	c := consequenceOf(d.Now, "changed", d.Nodes(), fmt.Sprintf(": service %s replaces %s, with the same image; if the image declares "+
 		"a volume that the compose file does not name, and that volume has data, hosts refuse the change and name the volume", heir, gone))
-	c.Severity = planner.Warning
-	insertWarnings(d.plan, []planner.Consequence{c})
+	c.Severity = api.Warning
+	insertWarnings(d.plan, []api.Consequence{c})
 }
 
 // repositoryOf returns the name of an image without its tag and its digest.
@@ -154,7 +153,7 @@ func (d dataChange) removeLeftBehind(place places.Place) {
 }
 
 func (d dataChange) remove(what string) {
-	d.plan.Consequences = slices.DeleteFunc(d.plan.Consequences, func(c planner.Consequence) bool { return c.What == what })
+	d.plan.Consequences = slices.DeleteFunc(d.plan.Consequences, func(c api.Consequence) bool { return c.What == what })
 }
 
 // addRefusals adds the findings about data. An error is harmful only if the plan changes its Project, because hosts stop nothing that runs.
@@ -166,19 +165,19 @@ func addRefusals(p *api.Plan, findings []compose.Finding) {
 		}
 
 		what := rules.Describe(f.Project, "refused", f.Nodes, fmt.Sprintf(": %s (%s:%d)", f.Message, f.File, f.Line))
-		insertHarmful(p, planner.Consequence{What: what, Severity: planner.Harmful})
+		insertHarmful(p, api.Consequence{What: what, Severity: api.Harmful})
 	}
 }
 
-func consequenceOf(p *schema.Project, action string, nodes []string, detail string) planner.Consequence {
-	return planner.Consequence{
-		What: rules.Describe(p, action, nodes, detail), Severity: planner.Harmful,
-		Project: &planner.ProjectChange{Name: p.Meta.Name.String(), Action: action, Nodes: nodes},
+func consequenceOf(p *schema.Project, action string, nodes []string, detail string) api.Consequence {
+	return api.Consequence{
+		What: rules.Describe(p, action, nodes, detail), Severity: api.Harmful,
+		Project: &api.ProjectChange{Name: p.Meta.Name.String(), Action: action, Nodes: nodes},
 	}
 }
 
 // insertHarmful adds a consequence after the harmful ones of a plan.
-func insertHarmful(p *api.Plan, c planner.Consequence) {
-	end := lists.Count(p.Consequences, func(c planner.Consequence) bool { return c.Severity == planner.Harmful })
+func insertHarmful(p *api.Plan, c api.Consequence) {
+	end := lists.Count(p.Consequences, func(c api.Consequence) bool { return c.Severity == api.Harmful })
 	p.Consequences = slices.Insert(p.Consequences, end, c)
 }

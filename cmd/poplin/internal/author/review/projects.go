@@ -7,14 +7,16 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -48,7 +50,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 		findings = compose.CheckData(projects, work.ReadFile)
 	}
 
-	var found []planner.Consequence
+	var found []api.Consequence
 	for _, project := range projects {
 		found = append(found, compareFiles(project, runningNodes(p, project), compare)...)
 		found = append(found, compareEncrypted(project, compare)...)
@@ -89,8 +91,8 @@ func noteOf(d schema.Diagnostic, refused string) string {
 }
 
 // insertWarnings adds consequences after the warnings of a plan.
-func insertWarnings(p *api.Plan, warnings []planner.Consequence) {
-	end := slices.IndexFunc(p.Consequences, func(c planner.Consequence) bool { return c.Severity == planner.Info })
+func insertWarnings(p *api.Plan, warnings []api.Consequence) {
+	end := slices.IndexFunc(p.Consequences, func(c api.Consequence) bool { return c.Severity == api.Info })
 	if end < 0 {
 		end = len(p.Consequences)
 	}
@@ -109,13 +111,13 @@ func runningNodes(p *api.Plan, project *schema.Project) []string {
 }
 
 // compareFiles returns one consequence, or none if nothing changes on the nodes.
-func compareFiles(project *schema.Project, nodes []string, compare comparison) []planner.Consequence {
+func compareFiles(project *schema.Project, nodes []string, compare comparison) []api.Consequence {
 	if len(nodes) == 0 {
 		return nil
 	}
 
 	name := project.Meta.Name.String()
-	c := planner.Consequence{Severity: planner.Warning, Project: &planner.ProjectChange{Name: name, Action: "changed", Nodes: nodes}}
+	c := api.Consequence{Severity: api.Warning, Project: &api.ProjectChange{Name: name, Action: "changed", Nodes: nodes}}
 
 	switch files, err := compare.changed(project.Path); {
 	case err != nil:
@@ -127,11 +129,11 @@ func compareFiles(project *schema.Project, nodes []string, compare comparison) [
 		c.What = fmt.Sprintf("project %s is changed on %s: %s", name, record.JoinNames(nodes), schema.Plural(len(files), "file"))
 		c.Names = lists.Map(files, schema.Printable)
 	}
-	return []planner.Consequence{c}
+	return []api.Consequence{c}
 }
 
 // compareEncrypted returns a consequence for each encrypted file that changes.
-func compareEncrypted(project *schema.Project, compare comparison) (found []planner.Consequence) {
+func compareEncrypted(project *schema.Project, compare comparison) (found []api.Consequence) {
 	if !project.Decrypt {
 		return nil
 	}
@@ -143,7 +145,7 @@ func compareEncrypted(project *schema.Project, compare comparison) (found []plan
 
 		if change := secrets.Compare(file, before, after); change != "" {
 			what := schema.Printable(fmt.Sprintf("project %s: %s %s", project.Meta.Name, file, change))
-			found = append(found, planner.Consequence{Severity: planner.Warning, What: what})
+			found = append(found, api.Consequence{Severity: api.Warning, What: what})
 		}
 	}
 	return found
@@ -209,4 +211,43 @@ func (f Former) documentsOf(ctx context.Context, commit, dir string) (source.Tre
 		return source.Tree{}, err
 	}
 	return gitsync.ReadCommit(ctx, gitDir, commit, path)
+}
+
+// AddClosedPorts warns of the published ports of Projects that clients do not reach. It names only those that the change
+// concerns, so it must run after AddProjectFiles.
+func (c *Change) AddClosedPorts(ctx context.Context, p *api.Plan, next source.Tree) {
+	if next.Resolved == "" {
+		return
+	}
+
+	work := sync.OnceValue(func() *clone.WorkTree { return clone.OpenWorkTree(ctx, next.Resolved) })
+	projects := consequence.Projects{
+		After: c.next.Config,
+		Published: func(project *schema.Project) []consequence.PublishedPort {
+			return compose.ReadPublished(next.Resolved, project, work())
+		},
+		IsDeployed: func(project *schema.Project, node string) bool { return isDeployed(p, project, node) },
+	}
+	if c.base != nil {
+		projects.Before = c.base.Config
+	}
+
+	var found []api.Consequence
+	for _, rules := range subjects.Plans.Rules {
+		if rules.ComparePublished != nil {
+			found = append(found, rules.ComparePublished(projects)...)
+		}
+	}
+
+	insertWarnings(p, found)
+	if len(found) > 0 && c.base != nil && p.HeldBack == "" && p.Rollout == "" {
+		p.Rollout = "at once"
+	}
+}
+
+// isDeployed reports whether a plan adds or changes a Project on a node.
+func isDeployed(p *api.Plan, project *schema.Project, node string) bool {
+	return slices.ContainsFunc(p.Consequences, func(c api.Consequence) bool {
+		return c.Project != nil && c.Project.Name == project.Meta.Name.String() && slices.Contains(c.Project.Nodes, node)
+	})
 }

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/rules"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -63,7 +63,7 @@ func changeOf(before, after string) (*Change, error) {
 }
 
 func isHarmful(p api.Plan) bool {
-	return slices.ContainsFunc(p.Consequences, func(c planner.Consequence) bool { return c.Severity == planner.Harmful })
+	return slices.ContainsFunc(p.Consequences, func(c api.Consequence) bool { return c.Severity == api.Harmful })
 }
 
 // typos returns the text with each single slip in a character, a word or a line.
@@ -276,8 +276,8 @@ func TestRestrictionOnProbationIsGuarded(t *testing.T) {
 		return admission.Documents{Config: config, Digest: text}
 	}
 
-	node := admission.Node{Accepted: []admission.Documents{parse(restricted), parse("")}}
-	if reason := node.Decide(parse(edited("rules", "rule"))).HeldBack(); !strings.Contains(reason, "opens http://a.test/admin/*") {
+	node := admission.Node{Subjects: subjects.Guards, Accepted: []admission.Documents{parse(restricted), parse("")}}
+	if reason := node.Decide(parse(edited("rules", "rule"))).HeldBack.String(); !strings.Contains(reason, "opens http://a.test/admin/*") {
 		t.Errorf("got %q", reason)
 	}
 }

@@ -1,11 +1,10 @@
 // Package review is `poplin plan --base`: it says what a change of the documents means, without a node.
-// It takes the consequences from package planner and the decision from package admission, as the plan of a node does.
+// It takes the consequences from package plan and the decision from package admission, as the plan of a node does.
 //
 //	base.go     finds the earlier documents in a directory or a commit
 //	review.go   compares the two revisions
-//	projects.go compares the files of Projects, also for the plan of a node
+//	projects.go compares the files and published ports of Projects, also for the plan of a node
 //	data.go     finds the data that services of Projects would lack or share
-//	ports.go    finds the published ports of Projects that a firewall closes
 //	upgrade.go  compares what two releases make of the same documents
 //	state.go    moves the state of a node to the base, which adds containers and a host
 package review
@@ -18,13 +17,14 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -69,7 +69,7 @@ func New(base *Base, next api.Tree) (*Change, error) {
 		c.next.ID += "+edits" // they are not committed yet
 	}
 
-	if admission.Check(c.base.Config, config) != "" {
+	if len(admission.Check(subjects.Guards, nil, admission.Documents{Config: c.base.Config}, admission.Documents{Config: config})) > 0 {
 		c.history = earlier.history(c.base)
 	}
 	return c, nil
@@ -117,7 +117,7 @@ func (r reader) next() (out parsed, first error) {
 func (r reader) parse(tree source.Tree) (*revision.Revision, schema.Diagnostics, error) {
 	config, diagnostics := r.parser.Parse(tree.Files)
 	if config == nil {
-		return nil, nil, rejected(revision.FirstError(diagnostics))
+		return nil, nil, rejected(diagnostics.FirstError())
 	}
 	if errs := admission.CheckCluster(config, r.target); len(errs) > 0 {
 		return nil, nil, &api.InvalidError{Diagnostics: errs}
@@ -139,8 +139,8 @@ func (r reader) history(newest *revision.Revision) (log history.Log) {
 			return log
 		}
 
-		e := history.Entry{Revision: newest.ID, Digest: newest.Digest, Outcome: history.Applied}
-		log = append(log, e.Describe(previous.Digest, changes.Between(previous.Config, newest.Config)))
+		e := api.HistoryEntry{Revision: newest.ID, Digest: newest.Digest, Outcome: api.OutcomeApplied}
+		log = append(log, history.Describe(e, previous.Digest, changes.Between(previous.Config, newest.Config)))
 		newest = previous.Revision
 	}
 }
@@ -174,7 +174,7 @@ func (c *Change) Plan() api.Plan {
 		p.Consequences = firstConsequences(c.next.Config)
 		p.Notes = c.notes
 	} else {
-		p.From, p.Consequences = c.base.ID, planner.CompareDocuments(c.base.Config, c.next.Config)
+		p.From, p.Consequences = c.base.ID, plan.CompareDocuments(subjects.Plans, c.base.Config, c.next.Config)
 		c.decide(&p)
 		c.complete(&p)
 	}
@@ -184,19 +184,22 @@ func (c *Change) Plan() api.Plan {
 }
 
 // firstConsequences describes documents that replace none, and so take nothing away.
-func firstConsequences(c *schema.Config) []planner.Consequence {
+func firstConsequences(c *schema.Config) []api.Consequence {
 	const warning = "the base has no documents at this path, so all count as new; " +
 		"if the directory has moved, give a copy of the former one as the base"
 
-	list := planner.CompareDocuments(&schema.Config{Cluster: c.Cluster}, c)
-	list = slices.DeleteFunc(list, func(c planner.Consequence) bool { return c.Severity == planner.Harmful })
-	return slices.Insert(list, 0, planner.Consequence{What: warning, Severity: planner.Warning})
+	list := plan.CompareDocuments(subjects.Plans, &schema.Config{Cluster: c.Cluster}, c)
+	list = slices.DeleteFunc(list, func(c api.Consequence) bool { return c.Severity == api.Harmful })
+	return slices.Insert(list, 0, api.Consequence{What: warning, Severity: api.Warning})
 }
 
 // decide says what a node does that is a member before and after the change.
 func (c *Change) decide(p *api.Plan) {
 	before, after := c.base.Config, c.next.Config
-	node := admission.Node{Name: "any", Accepted: []admission.Documents{{Config: before, Digest: c.base.Digest}}, History: c.history}
+	node := admission.Node{
+		Name: "any", Subjects: subjects.Guards, History: c.history,
+		Accepted: []admission.Documents{{Config: before, Digest: c.base.Digest}},
+	}
 
 	for _, n := range slices.Concat(before.Nodes, after.Nodes) {
 		if name := n.Meta.Name.Name; rollout.IsMember(before, name) && rollout.IsMember(after, name) {
@@ -206,7 +209,7 @@ func (c *Change) decide(p *api.Plan) {
 	}
 
 	decision := node.Decide(admission.Documents{Config: after, Digest: c.next.Digest})
-	p.HeldBack = decision.HeldBack()
+	p.HeldBack = decision.HeldBack.String()
 
 	switch {
 	case decision.Network != "" && rollout.Forced(before, after):

@@ -8,9 +8,10 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -20,7 +21,7 @@ import (
 
 // PlanWith returns the plan for the node of a state, from the base on. The state may be older or newer than
 // the base. planOffline plans the next revision for a state.
-func (c *Change) PlanWith(state api.State, planOffline func(api.State) (api.Plan, error)) (api.Plan, error) {
+func (c *Change) PlanWith(state plan.State, planOffline func(plan.State) (api.Plan, error)) (api.Plan, error) {
 	if c.base == nil {
 		return api.Plan{}, errors.New("the base has no documents, so no node has a state for it")
 	}
@@ -42,9 +43,9 @@ func (c *Change) PlanWith(state api.State, planOffline func(api.State) (api.Plan
 	p.Revision = c.next.ID
 
 	// A node that holds a revision back has not reached the base, and compares the next one with what it follows.
-	if len(state.History) > 0 && state.History[0].Outcome == history.HeldBack {
+	if len(state.History) > 0 && state.History[0].Outcome == api.OutcomeHeldBack {
 		next := admission.Documents{Config: c.next.Config, Digest: c.next.Digest}
-		p.HeldBack = cmp.Or(p.HeldBack, admission.CheckAfter(state.History, followed, next))
+		p.HeldBack = cmp.Or(p.HeldBack, admission.Check(subjects.Guards, state.History, followed, next).String())
 		p.Notes = append(p.Notes, fmt.Sprintf("%s holds back %s in the state: %s", p.Node, state.History[0].Revision, state.History[0].Reason))
 	}
 
@@ -54,19 +55,19 @@ func (c *Change) PlanWith(state api.State, planOffline func(api.State) (api.Plan
 
 // rebase returns the state that a node has once all nodes have gone from the followed documents to the base, with
 // the same containers and host.
-func (c *Change) rebase(state api.State, followed *schema.Config) api.State {
+func (c *Change) rebase(state plan.State, followed *schema.Config) plan.State {
 	saved := state.Inputs
-	saved.Underlay.Addresses = planner.ForecastUnderlay(followed, c.base.Config, saved.Node, saved.Underlay.Addresses)
+	saved.Underlay.Addresses = round.ForecastUnderlay(followed, c.base.Config, saved.Node, saved.Underlay.Addresses)
 	saved.Health = withNewPods(saved.Health, c.base.Config.PodsOn(saved.Node))
 
 	in := saved
 	in.Revision, in.Observed = c.base, state.Observed.State
-	in.Containers = planner.RestoreLabels(in.Containers, c.base.Config)
-	in.Revision = new(planner.RuntimePods).AddTo(c.base, in)
-	in = planner.Forecast(followed, in)
+	in.Containers = round.RestoreLabels(in.Containers, c.base.Config)
+	in.Revision = new(round.RuntimePods).AddTo(c.base, in)
+	in = round.Forecast(followed, in)
 
 	compiler := compile.New()
-	result := planner.ComputeNext(in, planner.Compute(in, compiler), compiler)
+	result := round.ComputeNext(in, round.Compute(in, compiler), compiler)
 
 	saved.Members, saved.Backends, saved.PodAddresses = in.Members, in.Backends, result.PodAddresses
 	saved.Members.Peers = slices.Clone(saved.Members.Peers)

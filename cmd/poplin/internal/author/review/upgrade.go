@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -46,32 +48,39 @@ const closedLogins = "a route whose login server admits everybody is closed; `po
 	"for it, with the line that keeps it open"
 
 // closedSince050 has a function for each thing that release 0.5.0 left open.
-var closedSince050 = []func(*schema.Config) []planner.Consequence{
-	closedUplinks, closedServices, closedByPolicies, closedByFirewalls, closedOtherNetworks, closedRoutes,
+var closedSince050 = []func(*schema.Config) []api.Consequence{
+	closedUplinks, closedServices, closedByPolicies, closedBySubjects, closedOtherNetworks, closedRoutes,
 }
 
-func harmful(format string, args ...any) planner.Consequence {
-	return planner.Consequence{What: fmt.Sprintf(format, args...), Severity: planner.Harmful}
+func closedBySubjects(c *schema.Config) []api.Consequence {
+	var out []api.Consequence
+	for _, rules := range subjects.Plans.Rules {
+		if rules.Upgrade != nil {
+			out = append(out, rules.Upgrade(c)...)
+		}
+	}
+	return out
 }
 
-func closedUplinks(c *schema.Config) []planner.Consequence {
+func closedUplinks(c *schema.Config) []api.Consequence {
 	if c.Cluster.GuardedLinks != "" {
 		return nil
 	}
 
-	return []planner.Consequence{harmful("hosts on a node's other uplinks no longer reach pods, cluster IPs or networks behind it; "+
-		"`guardedLinks: underlay` in the Cluster (%s) keeps that open", c.Cluster.Place)}
+	return []api.Consequence{consequence.Harmful(
+		"hosts on a node's other uplinks no longer reach pods, cluster IPs or networks behind it; "+
+			"`guardedLinks: underlay` in the Cluster (%s) keeps that open", c.Cluster.Place)}
 }
 
 // closedByPolicies also lists who loses access.
-func closedByPolicies(c *schema.Config) []planner.Consequence {
+func closedByPolicies(c *schema.Config) []api.Consequence {
 	if c.Cluster.NetworkPolicy != "" || len(c.Policies) == 0 {
 		return nil
 	}
 
 	unread := *c
 	unread.Policies = nil
-	lost := slices.DeleteFunc(planner.CompareDocuments(&unread, c), func(x planner.Consequence) bool { return x.Access == "" })
+	lost := slices.DeleteFunc(plan.CompareDocuments(subjects.Plans, &unread, c), func(x api.Consequence) bool { return x.Access == "" })
 
 	remedy := fmt.Sprintf("`networkPolicy: audit` in the Cluster (%s) keeps all open, and records what they would deny", c.Cluster.Place)
 	if c.HasInvalidPolicies { // with audit, nodes would reject their errors
@@ -79,42 +88,43 @@ func closedByPolicies(c *schema.Config) []planner.Consequence {
 	}
 
 	count := schema.Plural(len(c.Policies), "NetworkPolicy document")
-	return slices.Insert(lost, 0, harmful("nodes begin to enforce %s; %s", count, remedy))
+	return slices.Insert(lost, 0, consequence.Harmful("nodes begin to enforce %s; %s", count, remedy))
 }
 
-func closedServices(c *schema.Config) []planner.Consequence {
-	var out []planner.Consequence
+func closedServices(c *schema.Config) []api.Consequence {
+	var out []api.Consequence
 	for _, s := range c.Services {
 		switch {
 		case s.ClosedBy != "":
-			out = append(out, harmful("only pods and nodes reach the Service %s (%s); without its %s, it stays open",
+			out = append(out, consequence.Harmful("only pods and nodes reach the Service %s (%s); without its %s, it stays open",
 				s.Name, s.Place, s.ClosedBy))
 		case len(s.SourceRanges) == 0:
 		case s.Type != schema.LoadBalancer:
-			out = append(out, harmful("the Service %s (%s) admits only its source ranges; without them, it stays open", s.Name, s.Place))
+			out = append(out, consequence.Harmful("the Service %s (%s) admits only its source ranges; without them, it stays open",
+				s.Name, s.Place))
 		case len(s.ExternalIPs) > 0:
-			out = append(out, harmful("the external IPs of the Service %s (%s) admit only its source ranges; "+
+			out = append(out, consequence.Harmful("the external IPs of the Service %s (%s) admit only its source ranges; "+
 				"in a Service of their own, they stay open", s.Name, s.Place))
 		}
 	}
 	return out
 }
 
-func closedRoutes(c *schema.Config) []planner.Consequence {
-	var out []planner.Consequence
+func closedRoutes(c *schema.Config) []api.Consequence {
+	var out []api.Consequence
 	for _, r := range c.Routes {
 		switch {
 		case r.Precaution == "":
 		case r.Refusal != "":
-			out = append(out, harmful("%s (%s) is no longer served: %s", r.URL(), r.Place, r.Precaution))
+			out = append(out, consequence.Harmful("%s (%s) is no longer served: %s", r.URL(), r.Place, r.Precaution))
 		default:
-			out = append(out, harmful("%s (%s) redirects to HTTPS: %s", r.URL(), r.Place, r.Precaution))
+			out = append(out, consequence.Harmful("%s (%s) redirects to HTTPS: %s", r.URL(), r.Place, r.Precaution))
 		}
 	}
 
 	for _, b := range c.Bypasses {
 		if b.IsClosed {
-			out = append(out, harmful("%s (%s); %s", b, b.Route.Place, b.Remedy()))
+			out = append(out, consequence.Harmful("%s (%s); %s", b, b.Route.Place, b.Remedy()))
 		}
 	}
 	return out

@@ -3,14 +3,15 @@ package review
 import (
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // closedOtherNetworks names the egress policies that containers could pass in release 0.5.0. Only hosts know whom they select.
-func closedOtherNetworks(c *schema.Config) []planner.Consequence {
+func closedOtherNetworks(c *schema.Config) []api.Consequence {
 	const maxNames = 3
 
 	opensInternet := func(r schema.PolicyRule) bool {
@@ -28,13 +29,13 @@ func closedOtherNetworks(c *schema.Config) []planner.Consequence {
 	}
 
 	names := lists.Map(closing, func(p *schema.NetworkPolicy) string { return p.Meta.Name.String() })
-	found := harmful("containers that the egress policies %s select no longer reach the LAN or the internet through another network, "+
-		"such as that of their project; the egress rule `{to: [{ipBlock: {cidr: 0.0.0.0/0}}]}` keeps that open",
+	found := consequence.Harmful("containers that the egress policies %s select no longer reach the LAN or the internet "+
+		"through another network, such as that of their project; the egress rule `{to: [{ipBlock: {cidr: 0.0.0.0/0}}]}` keeps that open",
 		text.JoinFirst(names, maxNames, ", "))
 
 	// The pods of a Project always have another network.
 	if !slices.ContainsFunc(c.Projects, func(p *schema.Project) bool { return len(p.Pods) > 0 }) {
-		found.Severity = planner.Warning
+		found.Severity = api.Warning
 	}
-	return []planner.Consequence{found}
+	return []api.Consequence{found}
 }

@@ -4,8 +4,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/poplin-net/poplin/cmd/poplin/daemon"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/daemon"
 )
 
 // isLinux says whether this machine can be a node.

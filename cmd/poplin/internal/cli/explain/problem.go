@@ -6,7 +6,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/problems/manual"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/problems/manual"
 )
 
 // newProblemCommand needs no daemon, so it has no --host.

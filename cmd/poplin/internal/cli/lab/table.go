@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 )
 
 func TestLabTimeoutFollowsTheNodes(t *testing.T) {

@@ -14,10 +14,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/poplin-net/poplin/cmd/internal/lab"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )

@@ -19,7 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -93,7 +93,7 @@ func NewCommand(program cmdutil.Options) *cobra.Command {
 	flags.BoolVar(&p.upgrade, "upgrade", false, "compare with what the previous release makes of the same documents")
 	flags.BoolVarP(&p.verbose, "verbose", "v", false, "list every consequence and object")
 	flags.BoolVar(&p.exitCode, "exit-code", true, "exit with code 1 if there are changes")
-	flags.Var(cmdutil.Choice(&p.failOn, "any", string(planner.Warning), string(planner.Harmful)), "fail-on",
+	flags.Var(cmdutil.Choice(&p.failOn, "any", string(api.Warning), string(api.Harmful)), "fail-on",
 		"changes that give exit code 1: any, warning or harmful")
 	return c
 }
@@ -153,18 +153,18 @@ func Fails(p api.Plan, failOn string) bool {
 		return !p.InSync()
 	}
 
-	return p.HeldBack != "" || p.Rollout == "rolled back" || slices.ContainsFunc(p.Consequences, func(c planner.Consequence) bool {
-		return c.Severity == planner.Harmful || c.Severity == planner.Severity(failOn)
+	return p.HeldBack != "" || p.Rollout == "rolled back" || slices.ContainsFunc(p.Consequences, func(c api.Consequence) bool {
+		return c.Severity == api.Harmful || c.Severity == api.Severity(failOn)
 	})
 }
 
 // plan reads the inputs, and plans from the base or the state file, else for this host.
-func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
-	var state *api.State
+func (p *planCommand) plan(c *cobra.Command) (result api.Plan, err error) {
+	var state *plan.State
 	if p.stateFile != "" {
 		read, err := readState(p.stateFile)
 		if err != nil {
-			return plan, err
+			return result, err
 		}
 		state, p.dir = &read, cmp.Or(p.dir, p.host.ConfigDir)
 	}
@@ -181,16 +181,16 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 
 	read, err := cmdutil.ReadSource(c, p.dir)
 	if err != nil {
-		return plan, err
+		return result, err
 	}
 	if base != nil && len(read.Warnings) > 0 && base.IsCommit() {
 		read = clone.Committable(c.Context(), read)
 	}
 	tree := cmdutil.WithoutWarnings(c, read)
 	if p.upgrade {
-		plan, err = review.Upgrade(tree)
-		plan.Errors = slices.Concat(plan.Errors, read.Unsafe, review.UndeliveredPasswords(c.Context(), read))
-		return plan, err
+		result, err = review.Upgrade(tree)
+		result.Errors = slices.Concat(result.Errors, read.Unsafe, review.UndeliveredPasswords(c.Context(), read))
+		return result, err
 	}
 
 	var change *review.Change
@@ -198,35 +198,35 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	switch h, isRemote := cmdutil.RemoteHost(c); {
 	case base != nil:
 		if change, err = review.New(base, tree); err != nil {
-			return plan, fmt.Errorf("--base %s: %w", p.base, err)
+			return result, fmt.Errorf("--base %s: %w", p.base, err)
 		}
-		plan, err = p.planFromBase(change, tree, state)
+		result, err = p.planFromBase(change, tree, state)
 	case state != nil:
-		plan, err = planOffline(*state, tree, p.node)
+		result, err = planOffline(*state, tree, p.node)
 	case isRemote:
-		plan, err = p.planOn(c, h, tree)
+		result, err = p.planOn(c, h, tree)
 	default:
 		former.HostDir = p.host.ConfigDir
-		plan, err = p.planHere(c, &tree)
+		result, err = p.planHere(c, &tree)
 	}
 	if err != nil {
-		return plan, err
+		return result, err
 	}
 
-	plan.Errors = slices.Concat(plan.Errors, read.Unsafe)
-	review.AddProjectFiles(c.Context(), &plan, read, former)
+	result.Errors = slices.Concat(result.Errors, read.Unsafe)
+	review.AddProjectFiles(c.Context(), &result, read, former)
 	if change != nil {
-		change.AddClosedPorts(c.Context(), &plan, read)
+		change.AddClosedPorts(c.Context(), &result, read)
 	}
 	if state != nil {
-		p.noteAge(c, &plan, *state)
+		p.noteAge(c, &result, *state)
 	}
 	if p.output == "markdown" || p.output == "json" && base != nil { // a job passes on only the standard output
 		for _, d := range read.Warnings {
-			plan.Notes = append(plan.Notes, d.WithoutSeverity())
+			result.Notes = append(result.Notes, d.WithoutSeverity())
 		}
 	}
-	return plan, nil
+	return result, nil
 }
 
 // planDelivered plans for the directory of the daemon. The files of Projects can differ only if the node is behind it.
@@ -242,18 +242,18 @@ func (p *planCommand) planDelivered(c *cobra.Command) (api.Plan, error) {
 	return plan, nil
 }
 
-func (p *planCommand) planFromBase(change *review.Change, tree api.Tree, state *api.State) (api.Plan, error) {
+func (p *planCommand) planFromBase(change *review.Change, tree api.Tree, state *plan.State) (api.Plan, error) {
 	if state == nil {
 		return change.Plan(), nil
 	}
-	return change.PlanWith(*state, func(s api.State) (api.Plan, error) { return planOffline(s, tree, p.node) })
+	return change.PlanWith(*state, func(s plan.State) (api.Plan, error) { return planOffline(s, tree, p.node) })
 }
 
 // freshState is the age up to which a plan for a state counts as that of its node.
 const freshState = 10 * time.Minute
 
 // noteAge says how old a state is. With a fresh one, the plan itself stays equal to that of the node.
-func (p *planCommand) noteAge(c *cobra.Command, plan *api.Plan, state api.State) {
+func (p *planCommand) noteAge(c *cobra.Command, plan *api.Plan, state plan.State) {
 	now := time.Now()
 	age := display.Ago(slices.MaxFunc([]time.Time{now, state.Time}, time.Time.Compare), state.Time)
 	text := fmt.Sprintf("the state of %s is %s old (%s)", state.Inputs.Node, age, state.Time.UTC().Format(time.RFC3339))

@@ -12,17 +12,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/daemon"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/daemon"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
 // stateWithoutDaemon reads the kernel and the state directory. unreachable is the error of the daemon's socket.
-func stateWithoutDaemon(ctx context.Context, f *cmdutil.HostFlags, unreachable error) (api.State, error) {
+func stateWithoutDaemon(ctx context.Context, f *cmdutil.HostFlags, unreachable error) (plan.State, error) {
 	o, err := f.Options(daemon.Options{})
 	if err != nil {
-		return api.State{}, err
+		return plan.State{}, err
 	}
 
 	state, err := daemon.StateLocal(ctx, o, f.ConfigDir)
@@ -30,7 +31,7 @@ func stateWithoutDaemon(ctx context.Context, f *cmdutil.HostFlags, unreachable e
 }
 
 // planOffline plans for a saved state.
-func planOffline(state api.State, tree api.Tree, node string) (api.Plan, error) {
+func planOffline(state plan.State, tree api.Tree, node string) (api.Plan, error) {
 	return daemon.PlanOffline(state, tree, node)
 }
 

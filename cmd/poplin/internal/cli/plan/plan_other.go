@@ -9,10 +9,11 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
 )
 
-func stateWithoutDaemon(_ context.Context, _ *cmdutil.HostFlags, unreachable error) (api.State, error) {
-	return api.State{}, unreachable
+func stateWithoutDaemon(_ context.Context, _ *cmdutil.HostFlags, unreachable error) (plan.State, error) {
+	return plan.State{}, unreachable
 }
 
 func (*planCommand) planWithoutDaemon(*cobra.Command, *api.Tree, error) (api.Plan, error) {
@@ -20,6 +21,6 @@ func (*planCommand) planWithoutDaemon(*cobra.Command, *api.Tree, error) (api.Pla
 }
 
 // planOffline needs the daemon's code, whose nftables library compiles only for Linux.
-func planOffline(api.State, api.Tree, string) (api.Plan, error) {
+func planOffline(plan.State, api.Tree, string) (api.Plan, error) {
 	return api.Plan{}, cmdutil.ErrNeedsLinux("plan --state", "use --base without it, or "+cmdutil.RunOnHost)
 }

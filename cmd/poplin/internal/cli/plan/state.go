@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
 )
 
 func NewStateCommand(program cmdutil.Options) *cobra.Command {
@@ -22,7 +23,8 @@ func NewStateCommand(program cmdutil.Options) *cobra.Command {
   poplin plan --state node-1.json ~/checkout`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			state, err := api.NewClient(host.RunDir).State(c.Context())
+			var state plan.State
+			err := api.NewClient(host.RunDir).State(c.Context(), &state)
 			if exit.IsStopped(err) {
 				state, err = stateWithoutDaemon(c.Context(), &host, err)
 			}
@@ -37,8 +39,8 @@ func NewStateCommand(program cmdutil.Options) *cobra.Command {
 	return c
 }
 
-func readState(path string) (api.State, error) {
-	var state api.State
+func readState(path string) (plan.State, error) {
+	var state plan.State
 	text, err := cmdutil.ReadText(path)
 	if err != nil {
 		return state, err

@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -29,7 +28,7 @@ func writeReview(w io.Writer, p api.Plan, verbose bool) error {
 
 // countConsequences returns a text such as "1 harmful effect, 2 warnings", or "" if nothing changes.
 func countConsequences(p api.Plan) string {
-	counts := map[planner.Severity]int{}
+	counts := map[api.Severity]int{}
 	for _, c := range p.Consequences {
 		counts[c.Severity] += max(c.Omitted, 1)
 	}
@@ -128,12 +127,12 @@ const (
 
 // severities are in the order of the output.
 var severities = []struct {
-	severity    planner.Severity
+	severity    api.Severity
 	title, noun string
 }{
-	{planner.Harmful, "Harmful", "harmful effect"},
-	{planner.Warning, "Warnings", "warning"},
-	{planner.Info, "Info", "minor effect"},
+	{api.Harmful, "Harmful", "harmful effect"},
+	{api.Warning, "Warnings", "warning"},
+	{api.Info, "Info", "minor effect"},
 }
 
 // section has the lines for the consequences of one severity.
@@ -142,10 +141,10 @@ type section struct {
 	lines []string
 }
 
-func sectionsOf(list []planner.Consequence, verbose bool) []section {
+func sectionsOf(list []api.Consequence, verbose bool) []section {
 	var out []section
 	for _, s := range severities {
-		own := slices.DeleteFunc(slices.Clone(list), func(c planner.Consequence) bool { return c.Severity != s.severity })
+		own := slices.DeleteFunc(slices.Clone(list), func(c api.Consequence) bool { return c.Severity != s.severity })
 		if len(own) > 0 {
 			out = append(out, section{s.title, consequenceLines(own, verbose)})
 		}
@@ -153,7 +152,7 @@ func sectionsOf(list []planner.Consequence, verbose bool) []section {
 	return out
 }
 
-func WriteConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
+func WriteConsequences(w io.Writer, list []api.Consequence, verbose bool) {
 	for _, s := range sectionsOf(list, verbose) {
 		display.Printf(w, "%s:\n", s.title)
 		for _, line := range s.lines {
@@ -163,9 +162,9 @@ func WriteConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 	}
 }
 
-func consequenceLines(list []planner.Consequence, verbose bool) (lines []string) {
+func consequenceLines(list []api.Consequence, verbose bool) (lines []string) {
 	// Each kind of access has its own limit, so that losses do not hide gains.
-	var shown []planner.Consequence
+	var shown []api.Consequence
 	seen, omitted, last := map[string]int{}, map[string]int{}, map[string]int{}
 	for _, c := range list {
 		if c.Setting == "" && !verbose { // a setting may be the cause of all other lines

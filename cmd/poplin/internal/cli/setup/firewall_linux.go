@@ -4,8 +4,8 @@ import (
 	"context"
 	"io"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
@@ -16,7 +16,7 @@ import (
 func inspectFirewall(ctx context.Context, config *schema.Config, node string, facts hostfit.Facts) access.Needs {
 	needs, err := firewall.Newcomer{Node: node, DockerSocket: containers.DockerSocket, Missing: facts.Missing}.Inspect(ctx, config)
 	if err != nil {
-		return access.Uninspected(rounds.FirstLines(err))
+		return access.Uninspected(round.FirstLines(err))
 	}
 	return needs
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 )
 
 func NewSyncCommand(program cmdutil.Options) *cobra.Command {

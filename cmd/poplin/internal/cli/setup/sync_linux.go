@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/internal/supervisor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
-	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 )
 
 func newSyncRunCommand() *cobra.Command {

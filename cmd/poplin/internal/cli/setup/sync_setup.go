@@ -18,14 +18,14 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/wait"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 )
 
 // syncSetupFlags are the flags of sync setup.
@@ -203,14 +203,14 @@ const settleTime = 3 * time.Second
 // awaitFollowing waits until the daemon has taken a revision. It does not insist that the revision is applied,
 // because a first node needs a second one for that, and probation needs all nodes.
 func awaitFollowing(ctx context.Context, out io.Writer, daemon *api.Client, label string) error {
-	var verdict error
+	var refusal error
 	var pending string
 	var taken time.Time
 
 	err := wait.For(ctx, daemon, func(s api.Status) (bool, string) {
 		var applied bool
 		applied, pending = progress.Follows(s, label, false)
-		if verdict = turnedDown(s, label); applied || verdict != nil {
+		if refusal = turnedDown(s, label); applied || refusal != nil {
 			return true, ""
 		}
 
@@ -219,8 +219,8 @@ func awaitFollowing(ctx context.Context, out io.Writer, daemon *api.Client, labe
 		}
 		return !taken.IsZero() && time.Since(taken) >= settleTime, pending + "; see `poplin status`"
 	})
-	if err != nil || verdict != nil {
-		return cmp.Or(verdict, exit.With(exit.Runtime, err))
+	if err != nil || refusal != nil {
+		return cmp.Or(refusal, exit.With(exit.Runtime, err))
 	}
 
 	if pending != "" {

@@ -32,8 +32,8 @@ func readAlerts(ctx context.Context, client *api.Client) (display.Screen, error)
 	}), err
 }
 
-// verdict returns the result of --check. With --strict, the exit code of a node that fails by itself stays the same.
-func (o statusOptions) verdict(c *cobra.Command, client *api.Client, s api.Status) error {
+// checkResult returns the result of --check. With --strict, the exit code of a node that fails by itself stays the same.
+func (o statusOptions) checkResult(c *cobra.Command, client *api.Client, s api.Status) error {
 	own := CheckStatus(s)
 	if !o.strict {
 		return own

@@ -15,7 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/listing"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -78,13 +78,13 @@ func (o statusOptions) showPods(c *cobra.Command, client *api.Client) error {
 		return o.watchScreens(c, podsInterval, read)
 	}
 
-	var verdict error
+	var checkErr error
 	if o.check {
 		s, err := o.askSettled(c.Context(), client.Status)
 		if err != nil {
 			return err
 		}
-		verdict = o.verdict(c, client, s)
+		checkErr = o.checkResult(c, client, s)
 	}
 
 	s, err := read()
@@ -94,7 +94,7 @@ func (o statusOptions) showPods(c *cobra.Command, client *api.Client) error {
 	if err != nil {
 		return err
 	}
-	return verdict
+	return checkErr
 }
 
 func (o statusOptions) readClusterPods(c *cobra.Command, client *api.Client) (display.Screen, error) {

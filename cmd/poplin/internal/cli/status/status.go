@@ -16,7 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/wake"
 )
@@ -133,7 +133,7 @@ func (o statusOptions) run(c *cobra.Command, client *api.Client, part string) er
 	if err != nil || !o.check {
 		return err
 	}
-	return o.verdict(c, client, s)
+	return o.checkResult(c, client, s)
 }
 
 // askSettled returns the status. With --check, it waits for the end of an update.

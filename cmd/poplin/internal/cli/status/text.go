@@ -9,13 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -183,9 +182,9 @@ func DroppedText(counts map[string]int) string {
 // of errors.
 func rejectionText(list schema.Diagnostics) string {
 	if n := list.Errors(); n > 1 {
-		return fmt.Sprintf("%s (first of %d errors)", revision.FirstError(list), n)
+		return fmt.Sprintf("%s (first of %d errors)", list.FirstError(), n)
 	}
-	return cmp.Or(revision.FirstError(list), "invalid documents")
+	return cmp.Or(list.FirstError(), "invalid documents")
 }
 
 func sourceText(s api.Source) string {

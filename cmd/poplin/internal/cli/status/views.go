@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,26 +11,18 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	firewall "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
-	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
-	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
-	web "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/view"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // views has the parts of the status, in the order of the help text.
-var views = []display.View{
+var views = slices.Concat([]display.View{
 	{Name: "peers", Help: "all nodes: subnets, revision, version, worst problem", Write: writeAllNodes},
 	{Name: "pods", Help: "the pods of this node, and why one is not ready", Write: writePods},
 	{Name: "services", Help: "the addresses and ports of all services", Write: writeServices},
 	{Name: "overlay", Help: "the packets sent to and received from each peer", Write: writeOverlay},
 	{Name: "dns", Help: "the DNS server: queries, cache and upstreams", Write: writeDNS},
-	firewall.View,
-	policies.View,
-	web.View,
-	projects.View,
-	alertsView,
-}
+}, subjects.Views(), []display.View{alertsView})
 
 // findView returns the view with a name, or the zero value.
 func findView(name string) display.View {

@@ -8,7 +8,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
 	"github.com/poplin-net/poplin/schema/wake"
 )

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/schema"
 )
 

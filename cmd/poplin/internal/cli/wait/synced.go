@@ -11,12 +11,12 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 

@@ -15,10 +15,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	members "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/view"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -22,22 +22,22 @@ type Absences struct {
 	Docker *Docker
 
 	mu       sync.Mutex
-	present  []planner.Container
-	departed []planner.Container // the newest first
+	present  []round.Container
+	departed []round.Container // the newest first
 }
 
 // Prepare notes the containers of a round.
-func (a *Absences) Prepare(in planner.Inputs, _ planner.Result) {
+func (a *Absences) Prepare(in round.Inputs, _ round.Result) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	running := map[schema.Name]bool{}
 	for _, c := range in.Containers {
-		running[schema.Name{Namespace: c.Namespace, Name: c.Name}] = true
+		running[c.PodName()] = true
 	}
 
-	departed := slices.DeleteFunc(slices.Concat(a.present, a.departed), func(c planner.Container) bool {
-		return c.Engine == schema.Docker || running[schema.Name{Namespace: c.Namespace, Name: c.Name}]
+	departed := slices.DeleteFunc(slices.Concat(a.present, a.departed), func(c round.Container) bool {
+		return c.Engine == schema.Docker || running[c.PodName()]
 	})
 	a.departed = departed[:min(len(departed), maxDeparted)]
 	a.present = in.Containers
@@ -61,7 +61,7 @@ func (a *Absences) lastDeparted(s *schema.Service) []api.AbsentContainer {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	isSelected := func(c planner.Container) bool { return c.Namespace == s.Namespace && a.hasLabelsOf(s, c.Labels) }
+	isSelected := func(c round.Container) bool { return c.Namespace == s.Namespace && a.hasLabelsOf(s, c.Labels) }
 	i := slices.IndexFunc(a.departed, isSelected)
 	if i < 0 || slices.ContainsFunc(a.present, isSelected) {
 		return nil

@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
 )
@@ -40,7 +40,7 @@ type Attacher struct {
 	Current func() *revision.Revision
 	Engines func() *Engines
 
-	LastRound func() rounds.Snapshot
+	LastRound func() round.Snapshot
 	// Kick requests a round.
 	Kick func()
 	// BetweenRounds calls a function while no round runs. It needs a revision.
@@ -49,7 +49,7 @@ type Attacher struct {
 
 // Attach connects a container, and returns its network. A container can start while the host boots,
 // before the node has its documents or a subnet.
-func (a *Attacher) Attach(ctx context.Context, c api.Container) (api.ContainerNetwork, error) {
+func (a *Attacher) Attach(ctx context.Context, c api.Attachment) (api.ContainerNetwork, error) {
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
 
@@ -86,7 +86,7 @@ func (a *Attacher) Attach(ctx context.Context, c api.Container) (api.ContainerNe
 }
 
 // adopt makes a container a pod. The next round binds its network namespace.
-func (a *Attacher) adopt(c api.Container) (err error) {
+func (a *Attacher) adopt(c api.Attachment) (err error) {
 	engines := a.Engines()
 	a.BetweenRounds(func() {
 		snap, name := a.LastRound(), engines.NameFor(FromPlugin(c))
@@ -120,7 +120,7 @@ func (a *Attacher) adopt(c api.Container) (err error) {
 
 // checkLinkIsFree returns an error if a container has an interface with the name of a pod's,
 // unless an earlier request for the same container has created it.
-func (a *Attacher) checkLinkIsFree(c api.Container) error {
+func (a *Attacher) checkLinkIsFree(c api.Attachment) error {
 	if before, known := a.Attached.Get(c.ID); known && before.Inode == c.Inode {
 		return nil
 	}
@@ -134,12 +134,12 @@ func (a *Attacher) checkLinkIsFree(c api.Container) error {
 }
 
 // checkName returns an error if there is another pod with the name of a container's.
-func (a *Attacher) checkName(c api.Container, name schema.Name) error {
+func (a *Attacher) checkName(c api.Attachment, name schema.Name) error {
 	if slices.ContainsFunc(a.Current().Config.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name }) {
 		return fmt.Errorf("there is a Pod document with the name %s", name)
 	}
 	for _, other := range a.Engines().plugins.Containers() {
-		if other.ID != c.ID && other.Engine == c.Engine && other.Name == c.Name && other.Pod.Namespace == c.Namespace {
+		if other.ID != c.ID && other.Engine == c.Engine && other.ContainerName == c.Name && other.Namespace == c.Namespace {
 			return fmt.Errorf("another container is pod %s already", a.Engines().NameFor(other))
 		}
 	}
@@ -148,7 +148,7 @@ func (a *Attacher) checkName(c api.Container, name schema.Name) error {
 
 // checkPorts returns an error if a container cannot publish its ports. It compares them with the
 // containers of this moment: the last round lacks those that start at the same time.
-func (a *Attacher) checkPorts(c api.Container, name schema.Name) error {
+func (a *Attacher) checkPorts(c api.Attachment, name schema.Name) error {
 	if len(c.Ports) == 0 {
 		return nil
 	}
@@ -161,16 +161,16 @@ func (a *Attacher) checkPorts(c api.Container, name schema.Name) error {
 	in.Containers = nil
 	for _, other := range a.Engines().Refresh() {
 		if other.ID != c.ID {
-			in.Containers = append(in.Containers, other.Input())
+			in.Containers = append(in.Containers, other)
 		}
 	}
 
 	config.PodsByNode = map[string][]*schema.Pod{node: new(Pods).AddTo(in).Revision.Config.PodsOn(node)}
-	return planner.CheckHostPorts(&config, node, name, FromPlugin(c).HostPorts)
+	return services.CheckHostPorts(&config, node, name, FromPlugin(c).HostPorts)
 }
 
 // checkIP returns an error if a container cannot have an address.
-func checkIP(r planner.Result, name schema.Name, ip netip.Addr) error {
+func checkIP(r round.Result, name schema.Name, ip netip.Addr) error {
 	if len(r.Subnets) == 0 {
 		return errNoSubnet
 	}
@@ -226,7 +226,7 @@ func (a *Attacher) LabelsFailed(id, cause string) {
 
 // Label adds the labels of a container. The namespace stays: it is in the pod's name.
 func (a *Attacher) Label(id string, labels map[string]string) error {
-	err := a.Attached.Update(func(attached map[string]api.Container) {
+	err := a.Attached.Update(func(attached map[string]api.Attachment) {
 		if c, known := attached[id]; known {
 			all := map[string]string{}
 			maps.Copy(all, labels)
@@ -240,14 +240,14 @@ func (a *Attacher) Label(id string, labels map[string]string) error {
 }
 
 // List returns the attached containers of an engine.
-func (a *Attacher) List(engine string) ([]api.Container, error) {
+func (a *Attacher) List(engine string) ([]api.Attachment, error) {
 	if err := a.allowsEngine(engine); err != nil {
 		return nil, err
 	}
 	if len(a.LastRound().Result.Subnets) == 0 {
 		return nil, errNoSubnet
 	}
-	return slices.DeleteFunc(a.Attached.List(), func(c api.Container) bool { return c.Engine != engine }), nil
+	return slices.DeleteFunc(a.Attached.List(), func(c api.Attachment) bool { return c.Engine != engine }), nil
 }
 
 // allowsEngine returns an error if containers of an engine cannot join.
@@ -282,12 +282,12 @@ func (a *Attacher) containerNetwork(id string, since time.Time) (api.ContainerNe
 	}
 
 	list := attachedOnly(engines.Last())
-	i := slices.IndexFunc(list, func(c Container) bool { return c.ID == id })
+	i := slices.IndexFunc(list, func(c round.Container) bool { return c.ID == id })
 	if i < 0 {
 		return api.ContainerNetwork{}, fmt.Errorf("the network namespace of container %s is gone", id)
 	}
 
-	snap, name, netns := a.LastRound(), list[i].Pod, list[i].NetnsName()
+	snap, name, netns := a.LastRound(), list[i].PodName(), list[i].NetnsName()
 	group := snap.LastRound.Desired.State.Group("pod " + name.String())
 	if group == nil || snap.LastRound.Started.Before(since) {
 		return api.ContainerNetwork{}, attachProblem(snap, name)
@@ -320,7 +320,7 @@ func hasAddresses(want []netip.Prefix) error {
 }
 
 // attachProblem says why a pod has no network.
-func attachProblem(snap rounds.Snapshot, name schema.Name) error {
+func attachProblem(snap round.Snapshot, name schema.Name) error {
 	if len(snap.Result.Subnets) == 0 {
 		return errNoSubnet
 	}

@@ -10,7 +10,9 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -21,12 +23,12 @@ import (
 type Attached struct {
 	spool   *durable.Spool
 	mu      sync.Mutex
-	all     map[string]api.Container // by ID; replaced, never changed
-	options map[string]savedOptions  // as in the file
+	all     map[string]api.Attachment // by ID; replaced, never changed
+	options map[string]savedOptions   // as in the file
 }
 
-// savedContainer is an api.Container with the keys that containers.json has had since version 1 of the state.
-type savedContainer struct {
+// savedAttachment is an entry of containers.json: an api.Attachment with the keys that the file has had since version 1 of the state.
+type savedAttachment struct {
 	Namespace    string            `json:"namespace,omitempty"`
 	Inode        uint64            `json:"inode,omitempty"`
 	ID           string            `json:"id"`
@@ -41,7 +43,7 @@ type savedContainer struct {
 	MAC          string            `json:"-"`
 }
 
-// savedOptions are the other fields of an api.Container. They count only for the same network namespace,
+// savedOptions are the other fields of an api.Attachment. They count only for the same network namespace,
 // because their file is saved apart from containers.json, and may be older.
 type savedOptions struct {
 	Netns string            `json:"netns"`
@@ -56,8 +58,8 @@ func (s savedOptions) equal(o savedOptions) bool {
 
 // OpenAttached reads the containers from the state directory.
 func OpenAttached(spool *durable.Spool) (*Attached, error) {
-	a := &Attached{spool: spool, all: map[string]api.Container{}}
-	var saved map[string]savedContainer
+	a := &Attached{spool: spool, all: map[string]api.Attachment{}}
+	var saved map[string]savedAttachment
 	err := cmp.Or(spool.Load(durable.Containers, &saved), spool.Load(durable.ContainerOptions, &a.options))
 	if err != nil {
 		return nil, err
@@ -67,20 +69,20 @@ func OpenAttached(spool *durable.Spool) (*Attached, error) {
 		if p := a.options[id]; p.Netns == c.Netns && p.Inode == c.Inode {
 			c.Ports, c.MAC = p.Ports, p.MAC
 		}
-		a.all[id] = api.Container(c)
+		a.all[id] = api.Attachment(c)
 	}
 	return a, nil
 }
 
 // List returns the containers, sorted by ID.
-func (a *Attached) List() []api.Container {
+func (a *Attached) List() []api.Attachment {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.SortedFunc(maps.Values(a.all), func(a, b api.Container) int { return strings.Compare(a.ID, b.ID) })
+	return slices.SortedFunc(maps.Values(a.all), func(a, b api.Attachment) int { return strings.Compare(a.ID, b.ID) })
 }
 
 // Get returns the container with an ID.
-func (a *Attached) Get(id string) (c api.Container, known bool) {
+func (a *Attached) Get(id string) (c api.Attachment, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -89,16 +91,16 @@ func (a *Attached) Get(id string) (c api.Container, known bool) {
 }
 
 // Update saves the containers after a change.
-func (a *Attached) Update(change func(all map[string]api.Container)) error {
+func (a *Attached) Update(change func(all map[string]api.Attachment)) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	next := maps.Clone(a.all)
 	change(next)
 
-	saved, options := map[string]savedContainer{}, map[string]savedOptions{}
+	saved, options := map[string]savedAttachment{}, map[string]savedOptions{}
 	for id, c := range next {
-		saved[id] = savedContainer(c)
+		saved[id] = savedAttachment(c)
 		if len(c.Ports) > 0 || c.MAC != "" {
 			options[id] = savedOptions{c.Netns, c.Inode, c.Ports, c.MAC}
 		}
@@ -121,7 +123,7 @@ func (a *Attached) Update(change func(all map[string]api.Container)) error {
 
 // KeepAddresses makes the addresses of a container static, because its engine knows them.
 func (a *Attached) KeepAddresses(id string, n api.ContainerNetwork) error {
-	return a.Update(func(all map[string]api.Container) {
+	return a.Update(func(all map[string]api.Attachment) {
 		if c, known := all[id]; known {
 			c.IPs = lists.Map(n.Addresses, netip.Prefix.Addr)
 			if c.MAC == n.MAC { // `podman network reload` asks for the address that the container had
@@ -134,14 +136,14 @@ func (a *Attached) KeepAddresses(id string, n api.ContainerNetwork) error {
 
 // Remove forgets a container.
 func (a *Attached) Remove(id string) error {
-	return a.Update(func(all map[string]api.Container) { delete(all, id) })
+	return a.Update(func(all map[string]api.Attachment) { delete(all, id) })
 }
 
 // FromPlugin returns the container that a plugin describes.
-func FromPlugin(c api.Container) Container {
-	out := Container{
-		Engine: c.Engine, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: c.Namespace},
-		Labels: c.Labels, Addresses: c.IPs, Netns: c.Netns, Inode: c.Inode,
+func FromPlugin(c api.Attachment) round.Container {
+	out := round.Container{
+		Pod: record.Pod{Namespace: c.Namespace, Engine: c.Engine, Addresses: c.IPs, Labels: c.Labels},
+		ID:  c.ID, ContainerName: c.Name, Netns: c.Netns, Inode: c.Inode,
 	}
 	out.HostPorts, _ = HostPorts(c.Ports) // the daemon refuses a container with an invalid one
 

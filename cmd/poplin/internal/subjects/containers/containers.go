@@ -1,6 +1,6 @@
 // Package containers knows the containers of a node that can be pods, whichever engine runs them.
 //
-// Each engine is a [Source]. [Docker] follows the Docker daemon, which connects its containers itself.
+// Each engine is a [Source] of [round.Container]. [Docker] follows the Docker daemon, which connects its containers itself.
 // [Plugins] has the containers that Poplin has connected at the request of podman or a CNI runtime.
 // A [Set] joins the sources, and gives each container a pod name of its own.
 //
@@ -31,9 +31,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -42,46 +41,14 @@ type Source interface {
 	// Run keeps the containers up to date until ctx ends.
 	Run(ctx context.Context) error
 	// Containers returns the running containers on Poplin's network. It does not wait for the engine.
-	Containers() []Container
+	Containers() []round.Container
 	// Problems says why Containers may be incomplete or out of date.
 	Problems() []record.Problem
 }
 
-// Container is a running container on Poplin's network.
-type Container struct {
-	Engine string
-	ID     string // unique within the engine
-	Name   string
-	// Pod is the name of its pod. A source sets only the namespace.
-	Pod       schema.Name
-	Labels    map[string]string
-	Addresses []netip.Addr // empty: Poplin selects them
-	HostPorts []schema.HostPort
-	Health    string // as the engine reports it; "" if it does not check
-	Netns     string // path of its network namespace
-	Inode     uint64 // of that namespace; 0 if it is gone
-	// LabelsPending says that the engine has not reported the labels yet.
-	LabelsPending bool
-
-	// The fields below are for Docker; see compile.DockerPort.
-	Endpoint      string // changes whenever the container is connected
-	MAC           object.MAC
-	Published     []schema.HostPort
-	OtherNetworks bool
-}
-
-// NetnsName returns the name under which the targets and probes know the container's network namespace.
-func (c Container) NetnsName() string { return object.NamespaceName(c.Pod.Namespace, c.Pod.Name) }
-
-// Input returns the container as an input of the planner.
-func (c Container) Input() planner.Container {
-	pod := record.Pod{Namespace: c.Pod.Namespace, Name: c.Pod.Name, Engine: c.Engine, Addresses: c.Addresses, Labels: c.Labels}
-	return planner.Container{Pod: pod, HostPorts: c.HostPorts, Health: c.Health, LabelsPending: c.LabelsPending}
-}
-
 // Namespace returns the namespace that the labels of a container select.
 func Namespace(labels map[string]string) string {
-	return cmp.Or(labels[planner.LabelNamespace], "default")
+	return cmp.Or(labels[round.LabelNamespace], "default")
 }
 
 // Set has the containers of all engines of a node. It is safe for concurrent use.
@@ -90,7 +57,7 @@ type Set struct {
 
 	mu    sync.Mutex
 	namer namer
-	last  []Container
+	last  []round.Container
 }
 
 // NewSet returns the set of some sources. saved has the addresses that pods had when the daemon last
@@ -109,7 +76,7 @@ func (s *Set) Run(ctx context.Context) error {
 }
 
 // Refresh reads the sources, and returns their containers with the names of their pods.
-func (s *Set) Refresh() []Container {
+func (s *Set) Refresh() []round.Container {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -121,21 +88,21 @@ func (s *Set) Refresh() []Container {
 }
 
 // Last returns the result of the last Refresh.
-func (s *Set) Last() []Container {
+func (s *Set) Last() []round.Container {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last
 }
 
 // NameFor returns the name that the pod of a container gets if it joins now.
-func (s *Set) NameFor(c Container) schema.Name {
+func (s *Set) NameFor(c round.Container) schema.Name {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	others := slices.DeleteFunc(s.read(), func(o Container) bool { return o.key() == c.key() })
+	others := slices.DeleteFunc(s.read(), func(o round.Container) bool { return keyOf(o) == keyOf(c) })
 	all := append(others, c)
 	s.namer.assign(all)
-	return all[len(others)].Pod
+	return all[len(others)].PodName()
 }
 
 // Problems returns those of the sources, and the labels that have no effect.
@@ -145,13 +112,13 @@ func (s *Set) Problems() []record.Problem {
 		out = append(out, source.Problems()...)
 	}
 	for _, c := range s.Last() {
-		out = append(out, planner.LabelProblems(c.Name, c.Labels)...)
+		out = append(out, round.LabelProblems(c.ContainerName, c.Labels)...)
 	}
 	return out
 }
 
-func (s *Set) read() []Container {
-	var all []Container
+func (s *Set) read() []round.Container {
+	var all []round.Container
 	for _, source := range s.sources {
 		all = append(all, source.Containers()...)
 	}

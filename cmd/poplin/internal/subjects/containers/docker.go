@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/docker"
@@ -206,8 +207,8 @@ func (d *Docker) Identify(client netip.Addr, allowed bool) (namespace string, pe
 }
 
 // Containers implements Source.
-func (d *Docker) Containers() []Container {
-	var out []Container
+func (d *Docker) Containers() []round.Container {
+	var out []round.Container
 	for _, c := range d.client.Connected() {
 		if len(c.Addresses) == 0 {
 			continue
@@ -220,9 +221,9 @@ func (d *Docker) Containers() []Container {
 
 		own := lists.First(c.Endpoints, func(e docker.Endpoint) bool { return slices.Equal(e.Addresses, c.Addresses) })
 
-		out = append(out, Container{
-			Engine: schema.Docker, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: Namespace(c.Labels)},
-			Labels: c.Labels, Addresses: c.Addresses, Health: c.Health, Netns: c.Netns, Inode: inodeOf(c.Netns),
+		out = append(out, round.Container{
+			Pod: record.Pod{Namespace: Namespace(c.Labels), Engine: schema.Docker, Addresses: c.Addresses, Labels: c.Labels},
+			ID:  c.ID, ContainerName: c.Name, Health: c.Health, Netns: c.Netns, Inode: inodeOf(c.Netns),
 			Endpoint: own.ID, MAC: own.MAC, Published: c.Published, OtherNetworks: len(c.Endpoints) > 1,
 		})
 	}

@@ -11,8 +11,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
@@ -71,7 +70,7 @@ func NetworkName(c *schema.Cluster) string {
 }
 
 // Prepare gives Docker the part of the node's subnet that is reserved for it.
-func (s *DockerNetwork) Prepare(in planner.Inputs, result planner.Result) {
+func (s *DockerNetwork) Prepare(in round.Inputs, result round.Result) {
 	cluster := in.Revision.Config.Cluster
 	if NetworkName(cluster) == "" {
 		s.source.Configure(DockerSettings{})
@@ -98,14 +97,14 @@ func (s *DockerNetwork) Prepare(in planner.Inputs, result planner.Result) {
 	}
 }
 
-// holdsDocker reports whether Docker's containers are held to their addresses.
-func holdsDocker(in planner.Inputs) bool {
+// bindsDockerAddresses reports whether Docker's containers are bound to their addresses.
+func bindsDockerAddresses(in round.Inputs) bool {
 	c := in.Revision.Config
 	return c.PolicyMode() == schema.PolicyEnforce && NetworkName(c.Cluster) != "" && compile.Isolates(c) && !in.NoBridgeRules
 }
 
 // AddTo adds to inputs what policies need to know about the containers of Docker.
-func (p *Ports) AddTo(in *planner.Inputs, all []Container) {
+func (p *Ports) AddTo(in *round.Inputs, all []round.Container) {
 	c := in.Revision.Config
 	if NetworkName(c.Cluster) == "" || !compile.Isolates(c) {
 		return
@@ -114,17 +113,17 @@ func (p *Ports) AddTo(in *planner.Inputs, all []Container) {
 	_, err := os.Stat("/proc/sys/net/ipv6")
 	in.HasIPv6 = err == nil
 
-	in.DockerPorts = Unheld(all)
-	if holdsDocker(*in) {
+	in.DockerPorts = UnboundPorts(all)
+	if bindsDockerAddresses(*in) {
 		observed := func() []compile.DockerPort { return compile.ObservedDockerPorts(in.Observed) }
 		in.DockerPorts = p.List(c.Cluster.DockerBridge, all, observed)
 	}
 }
 
 // Finish tells the containers that may use their addresses from now on.
-func (s *DockerNetwork) Finish(snap rounds.Snapshot) {
+func (s *DockerNetwork) Finish(snap round.Snapshot) {
 	var ports []compile.DockerPort
-	if holdsDocker(snap.Inputs) {
+	if bindsDockerAddresses(snap.Inputs) {
 		ports = snap.Inputs.DockerPorts
 	}
 
@@ -159,10 +158,10 @@ func formerDockerNetwork(subnets []compile.Subnet) bool {
 }
 
 // Problems reports why containers cannot join, and names that mislead them.
-func (s *DockerNetwork) Problems(snap rounds.Snapshot) []record.Problem {
+func (s *DockerNetwork) Problems(snap round.Snapshot) []record.Problem {
 	result := snap.Result
 	out := s.source.Mistakes(snap.Inputs.Revision.Config)
-	if holdsDocker(snap.Inputs) {
+	if bindsDockerAddresses(snap.Inputs) {
 		out = append(out, s.engines.ports.Problems()...)
 	}
 	if formerDockerNetwork(result.Subnets) {
@@ -174,7 +173,7 @@ func (s *DockerNetwork) Problems(snap rounds.Snapshot) []record.Problem {
 	}
 
 	for _, c := range s.engines.Last() {
-		isPod := func(p record.Pod) bool { return p.Name == c.Pod.Name && p.Namespace == c.Pod.Namespace }
+		isPod := func(p record.Pod) bool { return p.Name == c.Name && p.Namespace == c.Namespace }
 		if c.Engine == schema.Docker && !slices.ContainsFunc(result.View.Self.Pods, isPod) {
 			out = append(out, notJoined(c, result.View.Self.Subnets))
 		}
@@ -183,17 +182,17 @@ func (s *DockerNetwork) Problems(snap rounds.Snapshot) []record.Problem {
 }
 
 // notJoined says why a container of Docker is no pod.
-func notJoined(c Container, subnets []netip.Prefix) record.Problem {
+func notJoined(c round.Container, subnets []netip.Prefix) record.Problem {
 	p := record.Problem{
-		Code: "container-not-joined", Subject: "container " + c.Name,
-		What:   fmt.Sprintf("container %s did not become pod %s", c.Name, c.Pod),
+		Code: "container-not-joined", Subject: "container " + c.ContainerName,
+		What:   fmt.Sprintf("container %s did not become pod %s", c.ContainerName, c.PodName()),
 		Remedy: "use another name if a Pod document has this one, or shorter labels: those in selectors may have 500 bytes",
 	}
 
 	switch {
-	case !ledger.ValidName(c.Pod.Namespace):
-		p.What += fmt.Sprintf(": %q is no name of a namespace", c.Pod.Namespace)
-		p.Remedy = "use only a-z, 0-9 and hyphens in the label " + planner.LabelNamespace + ", and in a compose project whose name it has"
+	case !ledger.ValidName(c.Namespace):
+		p.What += fmt.Sprintf(": %q is no name of a namespace", c.Namespace)
+		p.Remedy = "use only a-z, 0-9 and hyphens in the label " + round.LabelNamespace + ", and in a compose project whose name it has"
 	case !view.Owns(subnets, c.Addresses[0]):
 		p.What += fmt.Sprintf(": its address %s is not in a subnet of this node", c.Addresses[0])
 		p.Remedy = "wait until the node has a subnet; if Docker's network has another one, create the container again"

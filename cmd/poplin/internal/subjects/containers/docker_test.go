@@ -100,7 +100,7 @@ func TestIdentify(t *testing.T) {
 		}
 	}
 
-	if all := d.Containers(); len(all) != 1 || all[0].Name != "app" || all[0].Pod.Namespace != "shop" {
+	if all := d.Containers(); len(all) != 1 || all[0].ContainerName != "app" || all[0].Namespace != "shop" {
 		t.Errorf("containers %v", all)
 	}
 

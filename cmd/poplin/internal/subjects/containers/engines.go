@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/schema"
@@ -39,14 +39,13 @@ func NewEngines(o Options) *Engines {
 
 // AddTo adds the running containers to inputs, with all their labels. It returns the inodes of the network
 // namespaces of pods and containers, by name.
-func (e *Engines) AddTo(in *planner.Inputs) (namespaces map[string]uint64) {
+func (e *Engines) AddTo(in *round.Inputs) (namespaces map[string]uint64) {
 	namespaces = e.o.Linux.Namespaces()
 	all := e.Refresh()
 	e.ports.AddTo(in, all)
+	in.Containers = append(in.Containers, all...)
 
 	for _, c := range all {
-		in.Containers = append(in.Containers, c.Input())
-
 		// An attached container stays ready while its namespace is bound again.
 		netns := c.NetnsName()
 		rebinding := in.PodsUp[netns] && namespaces[netns] == 0
@@ -77,20 +76,20 @@ func (e *Engines) Enter(netns string, fn func() error) error {
 }
 
 // attachedOnly returns the containers that Poplin connects, and not Docker.
-func attachedOnly(all []Container) []Container {
+func attachedOnly(all []round.Container) []round.Container {
 	return slices.DeleteFunc(slices.Clone(all), isOfDocker)
 }
 
-func isOfDocker(c Container) bool { return c.Engine == schema.Docker }
+func isOfDocker(c round.Container) bool { return c.Engine == schema.Docker }
 
 // Components returns the parts that follow the engines beside the rounds.
-func (e *Engines) Components(docker *DockerNetwork, absences *Absences, kick func()) []rounds.Component {
+func (e *Engines) Components(docker *DockerNetwork, absences *Absences, kick func()) []contract.Component {
 	plugins := NewPluginWatcher(e, kick)
 	listeners := &Listeners{Containers: e.Last, Enter: e.Enter}
 	networks := &OtherNetworks{Engines: e}
 
-	return []rounds.Component{
-		{Run: e.Run, Problems: func(rounds.Snapshot) []record.Problem { return e.Problems() }},
+	return []contract.Component{
+		{Run: e.Run, Problems: func(round.Snapshot) []record.Problem { return e.Problems() }},
 		{Prepare: docker.Prepare, Finish: docker.Finish, Problems: docker.Problems, Costly: true},
 		{Prepare: absences.Prepare},
 		{Run: plugins.Run, Prepare: plugins.Prepare, Problems: plugins.Problems, Costly: true},

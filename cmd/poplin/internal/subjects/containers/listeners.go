@@ -5,10 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -21,7 +20,7 @@ type EnterFunc func(netns string, fn func() error) error
 // Listeners finds healthy containers that refuse the connections of their Services. A health check runs inside of its container,
 // so it also passes if the server listens on loopback, or on another port.
 type Listeners struct {
-	Containers func() []Container
+	Containers func() []round.Container
 	Enter      EnterFunc
 
 	mu        sync.Mutex
@@ -33,13 +32,13 @@ type Listeners struct {
 }
 
 // Problems reports such containers.
-func (l *Listeners) Problems(snap rounds.Snapshot) (out []record.Problem) {
+func (l *Listeners) Problems(snap round.Snapshot) (out []record.Problem) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	if config := snap.Inputs.Revision.Config; config != l.config {
 		l.config = config
-		l.targetsOf = planner.TargetPorts(config, snap.Inputs.Node)
+		l.targetsOf = round.TargetPorts(config, snap.Inputs.Node)
 	}
 
 	before := l.verified
@@ -50,34 +49,34 @@ func (l *Listeners) Problems(snap rounds.Snapshot) (out []record.Problem) {
 			continue
 		}
 
-		targets := l.targetsOf(c.Input().Pod)
+		targets := l.targetsOf(c.Pod)
 		if slices.Equal(targets, before[c.Endpoint]) {
 			l.verified[c.Endpoint] = targets
 			continue
 		}
 
-		table, err := c.Sockets(l.Enter)
+		table, err := Sockets(c, l.Enter)
 		if err != nil {
 			continue // it has just ended
 		}
 
-		fault := c.ListenerFault(table, targets)
+		fault := ListenerFault(c, table, targets)
 		if fault == "" {
 			l.verified[c.Endpoint] = targets
 			continue
 		}
 
 		out = append(out, record.Problem{
-			Code: "container-not-listening", Subject: "container " + c.Name,
-			What:   fmt.Sprintf("container %s passes its health check, but %s", c.Name, fault),
+			Code: "container-not-listening", Subject: "container " + c.ContainerName,
+			What:   fmt.Sprintf("container %s passes its health check, but %s", c.ContainerName, fault),
 			Remedy: "correct the address of the server, or the targetPort or selector of the Service",
 		})
 	}
 	return out
 }
 
-// Sockets lists the TCP sockets of the container.
-func (c Container) Sockets(enter EnterFunc) (table []sockets.Socket, err error) {
+// Sockets lists the TCP sockets of a container.
+func Sockets(c round.Container, enter EnterFunc) (table []sockets.Socket, err error) {
 	err = enter(c.NetnsName(), func() (err error) {
 		table, err = sockets.Read(schema.TCP)
 		return err
@@ -87,7 +86,7 @@ func (c Container) Sockets(enter EnterFunc) (table []sockets.Socket, err error) 
 
 // ListenerFault returns why Services cannot reach a container at their target ports, or "".
 // A port without any listener may be unused, so it is a fault only if no other port works.
-func (c Container) ListenerFault(table []sockets.Socket, targets []schema.ContainerPort) string {
+func ListenerFault(c round.Container, table []sockets.Socket, targets []schema.ContainerPort) string {
 	serves := func(s sockets.Socket) bool {
 		return s.Local.Addr().IsUnspecified() || slices.Contains(c.Addresses, s.Local.Addr())
 	}

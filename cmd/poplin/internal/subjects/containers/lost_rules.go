@@ -15,7 +15,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -84,7 +84,7 @@ func (l *LostRules) load() {
 }
 
 // Problems reports the loss once Docker has had the time to repair it.
-func (l *LostRules) Problems(rounds.Snapshot) []record.Problem {
+func (l *LostRules) Problems(round.Snapshot) []record.Problem {
 	missing, isLost := l.check()
 	if len(missing) == 0 {
 		return nil

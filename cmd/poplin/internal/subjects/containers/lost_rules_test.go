@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/reconciler/nft"
 )
 
@@ -80,7 +80,7 @@ func (h *dockerHost) do(step string) {
 	}
 
 	if h.daemon != nil {
-		h.daemon.Problems(rounds.Snapshot{})
+		h.daemon.Problems(round.Snapshot{})
 	}
 }
 
@@ -126,7 +126,7 @@ func TestLostRules(t *testing.T) {
 			if h.daemon.Obstacle() != "" {
 				got = waits
 			}
-			if all := h.daemon.Problems(rounds.Snapshot{}); len(all) > 0 && all[0].WithSeverity().Critical && !all[0].Unsure {
+			if all := h.daemon.Problems(round.Snapshot{}); len(all) > 0 && all[0].WithSeverity().Critical && !all[0].Unsure {
 				got = alarms
 			}
 			if got != test.want {

@@ -11,8 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/policy"
@@ -68,7 +67,7 @@ func (r sideRoute) leadsOutside(engine string) bool {
 
 // Problems reports the containers that reach more than their other network, although a policy limits their egress.
 // A private network without a gateway is usually intended, so only Describe names it.
-func (o *OtherNetworks) Problems(snap rounds.Snapshot) []record.Problem {
+func (o *OtherNetworks) Problems(snap round.Snapshot) []record.Problem {
 	var pods []string
 	defer o.pods.Store(&pods)
 
@@ -107,7 +106,7 @@ func (o *OtherNetworks) Problems(snap rounds.Snapshot) []record.Problem {
 }
 
 // Describe adds the isolated pods that have other networks.
-func (o *OtherNetworks) Describe(s *api.Status, _ rounds.Snapshot) {
+func (o *OtherNetworks) Describe(s *api.Status, _ round.Snapshot) {
 	if pods := o.pods.Load(); pods != nil {
 		s.PartlyIsolated = *pods
 	}
@@ -119,7 +118,7 @@ func (o *OtherNetworks) sideRoutes(pod *schema.Pod, addresses []netip.Addr) (rou
 		return nil
 	}
 
-	_ = o.Engines.Enter(planner.NetnsName(pod), func() (err error) {
+	_ = o.Engines.Enter(round.NetnsName(pod), func() (err error) {
 		routes, err = readSideRoutes(addresses)
 		return err
 	})

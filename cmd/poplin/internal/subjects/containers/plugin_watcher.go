@@ -7,8 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/schema"
@@ -47,10 +46,10 @@ func (a *PluginWatcher) Run(ctx context.Context) error {
 }
 
 // Prepare is called in each round. It removes the containers that have ended from the state directory.
-func (a *PluginWatcher) Prepare(planner.Inputs, planner.Result) {
+func (a *PluginWatcher) Prepare(round.Inputs, round.Result) {
 	ended := a.engines.plugins.ForgetEnded()
 	for i, c := range ended {
-		ended[i].Pod = a.engines.NameFor(c)
+		ended[i].Name = a.engines.NameFor(c).Name
 	}
 
 	a.mu.Lock()
@@ -95,7 +94,7 @@ func (a *PluginWatcher) orphans() []linux.Orphan {
 }
 
 // Problems reports processes and containers that run without a network.
-func (a *PluginWatcher) Problems(snap rounds.Snapshot) []record.Problem {
+func (a *PluginWatcher) Problems(snap round.Snapshot) []record.Problem {
 	var out []record.Problem
 	for _, o := range a.orphans() {
 		out = append(out, record.Problem{
@@ -107,17 +106,18 @@ func (a *PluginWatcher) Problems(snap rounds.Snapshot) []record.Problem {
 
 	c := snap.Inputs.Revision.Config
 	for _, container := range attachedOnly(a.engines.Last()) {
-		name := container.Pod
+		name := container.PodName()
 		if !slices.Contains(c.Cluster.RuntimePods, container.Engine) {
 			out = append(out, record.Problem{
-				Code: "container-not-joined", Subject: "container " + container.Name,
-				What:   fmt.Sprintf("container %s has no network: the Cluster does not allow containers of %s", container.Name, container.Engine),
+				Code: "container-not-joined", Subject: "container " + container.ContainerName,
+				What: fmt.Sprintf("container %s has no network: the Cluster does not allow containers of %s",
+					container.ContainerName, container.Engine),
 				Remedy: fmt.Sprintf("add %s to its spec.runtimePods, or stop the container", container.Engine),
 			})
 		} else if slices.ContainsFunc(c.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name && p.Engine == "" }) {
 			out = append(out, record.Problem{
-				Code: "container-not-joined", Subject: "container " + container.Name,
-				What:   fmt.Sprintf("container %s and the Pod document %s have the same name", container.Name, name),
+				Code: "container-not-joined", Subject: "container " + container.ContainerName,
+				What:   fmt.Sprintf("container %s and the Pod document %s have the same name", container.ContainerName, name),
 				Remedy: "rename one of them",
 			})
 		}

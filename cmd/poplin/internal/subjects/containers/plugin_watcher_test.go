@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/schema"
@@ -31,10 +31,10 @@ func TestEndedContainersAreForgotten(t *testing.T) {
 	source, host := &fixed{}, &fakeNamespaces{}
 	engines := &Engines{Set: NewSet("node-1", nil, source), plugins: NewPlugins(attached, nil, t.TempDir(), slog.New(slog.DiscardHandler))}
 	watcher := &PluginWatcher{engines: engines, host: host, netns: map[string]bool{}}
-	round := func(running ...Container) []linux.Orphan {
+	round := func(running ...round.Container) []linux.Orphan {
 		source.running = running
 		engines.Refresh()
-		watcher.Prepare(planner.Inputs{}, planner.Result{})
+		watcher.Prepare(round.Inputs{}, round.Result{})
 		return watcher.orphans()
 	}
 

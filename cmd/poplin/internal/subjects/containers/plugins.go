@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
@@ -34,7 +34,7 @@ type Plugins struct {
 
 	mu sync.Mutex
 	// ended have lost their namespace without a call of the plugin, or were detached without a daemon.
-	ended      []api.Container
+	ended      []api.Attachment
 	scanErr    error
 	unlabelled map[string]missingLabels // by ID
 }
@@ -70,7 +70,7 @@ func (p *Plugins) Run(ctx context.Context) error {
 func (p *Plugins) Ended() <-chan struct{} { return p.wake }
 
 // Add attaches a container, or replaces the one with its ID.
-func (p *Plugins) Add(c api.Container) error {
+func (p *Plugins) Add(c api.Attachment) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -78,11 +78,11 @@ func (p *Plugins) Add(c api.Container) error {
 	if err := p.detached.remove(markName(c.ID)); err != nil { // of an earlier run of the container
 		return err
 	}
-	return p.attached.Update(func(all map[string]api.Container) { all[c.ID] = c })
+	return p.attached.Update(func(all map[string]api.Attachment) { all[c.ID] = c })
 }
 
 // Containers implements Source. It returns the containers that have not ended.
-func (p *Plugins) Containers() []Container {
+func (p *Plugins) Containers() []round.Container {
 	running, ended := p.scan()
 
 	p.mu.Lock()
@@ -93,7 +93,7 @@ func (p *Plugins) Containers() []Container {
 }
 
 // scan compares the attached containers with the kernel and the marks. In doubt, a container runs.
-func (p *Plugins) scan() (running, ended []api.Container) {
+func (p *Plugins) scan() (running, ended []api.Attachment) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -125,11 +125,11 @@ func (p *Plugins) scan() (running, ended []api.Container) {
 
 // ForgetEnded removes the containers that the last call of Containers left out, and returns them.
 // It also removes the marks that belong to no attached container.
-func (p *Plugins) ForgetEnded() []Container {
+func (p *Plugins) ForgetEnded() []round.Container {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	var out []Container
+	var out []round.Container
 	var err error
 	for _, c := range p.ended {
 		out = append(out, FromPlugin(c))
@@ -191,8 +191,8 @@ func (p *Plugins) Problems() []record.Problem {
 			})
 		}
 
-		if wanted := c.Labels[planner.LabelNamespace]; wanted != "" && wanted != c.Namespace {
-			label := planner.LabelNamespace + "=" + wanted
+		if wanted := c.Labels[round.LabelNamespace]; wanted != "" && wanted != c.Namespace {
+			label := round.LabelNamespace + "=" + wanted
 			out = append(out, record.Problem{
 				Code: "container-label", Subject: "container " + c.Name,
 				What:   fmt.Sprintf("the label %s of container %s is ignored: podman tells it only after the start", label, c.Name),
@@ -203,7 +203,7 @@ func (p *Plugins) Problems() []record.Problem {
 	return out
 }
 
-func labelsProblem(c api.Container, cause string) record.Problem {
+func labelsProblem(c api.Attachment, cause string) record.Problem {
 	remedy := text.Command("make that command work, or run `podman restart -- %s` with flags such as --root before the word restart", c.Name)
 	if cause == "" {
 		cause = "the plugin's process that reads them has not answered"

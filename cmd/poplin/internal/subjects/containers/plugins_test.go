@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -29,7 +30,7 @@ type pluginHost struct {
 	err    error
 }
 
-func newPluginHost(t *testing.T, containers ...api.Container) *pluginHost {
+func newPluginHost(t *testing.T, containers ...api.Attachment) *pluginHost {
 	dir := t.TempDir()
 	attached, err := OpenAttached(durable.OpenSpool(dir, ""))
 	if err != nil {
@@ -67,7 +68,7 @@ func (h *pluginHost) wantProblem(t *testing.T, code, text string) {
 	}
 }
 
-func wantIDs(t *testing.T, all []Container, want ...string) {
+func wantIDs(t *testing.T, all []round.Container, want ...string) {
 	t.Helper()
 	var ids []string
 	for _, c := range all {
@@ -86,7 +87,7 @@ func TestPluginsNoticeEndedContainers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newPluginHost(t, api.Container{ID: "a"}, api.Container{ID: "b"})
+				h := newPluginHost(t, api.Attachment{ID: "a"}, api.Attachment{ID: "b"})
 				go h.Run(t.Context())
 
 				select {
@@ -115,7 +116,7 @@ func TestPluginsNoticeEndedContainers(t *testing.T) {
 }
 
 func TestMarkOfAnEarlierRunIsIgnored(t *testing.T) {
-	h := newPluginHost(t, api.Container{ID: "../a"})
+	h := newPluginHost(t, api.Attachment{ID: "../a"})
 	c, _ := h.attached.Get("../a")
 	if err := errors.Join(h.detached.Mark(c.ID), h.Add(c)); err != nil {
 		t.Fatal(err)
@@ -124,7 +125,7 @@ func TestMarkOfAnEarlierRunIsIgnored(t *testing.T) {
 }
 
 func TestUnreadableNamespaceIsAProblem(t *testing.T) {
-	h := newPluginHost(t, api.Container{ID: "a"}, api.Container{ID: "b"})
+	h := newPluginHost(t, api.Attachment{ID: "a"}, api.Attachment{ID: "b"})
 	h.inodes, h.err = map[string]uint64{"/run/netns/b": 0}, errors.New("statfs /run/netns/a: permission denied")
 	wantIDs(t, h.Containers(), "a")
 	h.wantProblem(t, "containers-unreadable", "permission denied")
@@ -137,7 +138,7 @@ func TestUnreadableNamespaceIsAProblem(t *testing.T) {
 
 func TestMissingLabelsAreAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newPluginHost(t, api.Container{ID: "a", LabelsFollow: true}, api.Container{ID: "b"})
+		h := newPluginHost(t, api.Attachment{ID: "a", LabelsFollow: true}, api.Attachment{ID: "b"})
 		if h.Containers(); len(h.Problems()) > 0 {
 			t.Errorf("a new container has problems: %v", h.Problems())
 		}
@@ -151,7 +152,7 @@ func TestMissingLabelsAreAProblem(t *testing.T) {
 		h.Containers()
 		h.wantProblem(t, "container-labels-missing", "database is locked")
 
-		err := h.attached.Update(func(all map[string]api.Container) { all["a"] = api.Container{ID: "a"} })
+		err := h.attached.Update(func(all map[string]api.Attachment) { all["a"] = api.Attachment{ID: "a"} })
 		if err != nil || len(h.Problems()) > 0 {
 			t.Errorf("with labels: %v, %v", h.Problems(), err)
 		}
@@ -160,14 +161,14 @@ func TestMissingLabelsAreAProblem(t *testing.T) {
 
 func TestLateNamespaceIsAProblem(t *testing.T) {
 	labels := map[string]string{"poplin/namespace": "shop"}
-	h := newPluginHost(t, api.Container{ID: "a", Namespace: "shop", Labels: labels},
-		api.Container{ID: "b", Namespace: "default", Labels: labels})
+	h := newPluginHost(t, api.Attachment{ID: "a", Namespace: "shop", Labels: labels},
+		api.Attachment{ID: "b", Namespace: "default", Labels: labels})
 	h.wantProblem(t, "container-label", "poplin/namespace=shop of container b is ignored")
 }
 
 func TestPortsAreSavedInTheirOwnFile(t *testing.T) {
 	ports := []api.PortMapping{{HostIP: netip.MustParseAddr("192.0.2.1"), HostPort: 53, ContainerPort: 5353, Protocol: "udp"}}
-	dir := newPluginHost(t, api.Container{ID: "a", Ports: ports}).stateDir
+	dir := newPluginHost(t, api.Attachment{ID: "a", Ports: ports}).stateDir
 	reopen := func() []api.PortMapping {
 		a, err := OpenAttached(durable.OpenSpool(dir, ""))
 		if err != nil {
@@ -184,7 +185,7 @@ func TestPortsAreSavedInTheirOwnFile(t *testing.T) {
 	}
 
 	// That release starts the container again.
-	restarted := map[string]savedContainer{"a": {ID: "a", Netns: "/run/netns/a", Inode: 9}}
+	restarted := map[string]savedAttachment{"a": {ID: "a", Netns: "/run/netns/a", Inode: 9}}
 	if err := durable.Save(dir, durable.Containers, restarted); err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
@@ -14,12 +14,12 @@ import (
 // ready for use.
 type Pods struct {
 	labels  labelFilter
-	runtime planner.RuntimePods
+	runtime round.RuntimePods
 }
 
 // AddTo returns inputs whose revision has the containers of all nodes among its pods, and whose containers
 // have only the labels that this revision needs. in is as Engines.AddTo has left it.
-func (p *Pods) AddTo(in planner.Inputs) planner.Inputs {
+func (p *Pods) AddTo(in round.Inputs) round.Inputs {
 	in.Containers = p.labels.apply(in.Containers, in.Revision.Config)
 	in.Revision = p.runtime.AddTo(in.Revision, in)
 	return in
@@ -34,7 +34,7 @@ type labelFilter struct {
 }
 
 // apply returns the containers with the labels that a revision needs. Nodes with another revision go by the digests.
-func (f *labelFilter) apply(containers []planner.Container, c *schema.Config) []planner.Container {
+func (f *labelFilter) apply(containers []round.Container, c *schema.Config) []round.Container {
 	if len(containers) > 0 && c != f.config {
 		*f = labelFilter{config: c, selected: map[string]bool{}, tested: policy.TestedLabels(c)}
 		for _, service := range c.Services {
@@ -55,7 +55,7 @@ func (f *labelFilter) apply(containers []planner.Container, c *schema.Config) []
 		needed := map[string]string{}
 		for key, value := range c.Labels {
 			switch {
-			case f.selected[key], planner.DescribesPod(key), f.tested[key][value]:
+			case f.selected[key], round.DescribesPod(key), f.tested[key][value]:
 				needed[key] = value
 			case f.tested[key] != nil: // a pod with too many bytes of labels would not be published
 				needed[key] = policy.OtherValue

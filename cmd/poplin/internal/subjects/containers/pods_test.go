@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
@@ -19,7 +19,7 @@ func TestLabelsOfPoliciesArePublished(t *testing.T) {
 		},
 	}}}
 	all := map[string]string{"tier": "front", "note": strings.Repeat("x", 600), "secret": "hunter2"}
-	containers := []planner.Container{{Pod: record.Pod{Labels: all}}}
+	containers := []round.Container{{Pod: record.Pod{Labels: all}}}
 
 	containers = new(labelFilter).apply(containers, c)
 	if got := containers[0].Labels; !maps.Equal(got, map[string]string{"tier": "front", "note": policy.OtherValue}) {
@@ -33,7 +33,7 @@ func TestLabelsOfPoliciesArePublished(t *testing.T) {
 		many[key] = strings.Repeat("x", 60)
 		c.Policies[0].Pods = append(c.Policies[0].Pods, schema.LabelRequirement{Key: key, Operator: schema.LabelExists})
 	}
-	containers = []planner.Container{{Pod: record.Pod{Namespace: "shop", Name: "web", Labels: many}}}
+	containers = []round.Container{{Pod: record.Pod{Namespace: "shop", Name: "web", Labels: many}}}
 
 	containers = new(labelFilter).apply(containers, c)
 	if err := containers[0].Check(); err != nil || len(containers[0].Labels) != len(many) {
@@ -42,7 +42,7 @@ func TestLabelsOfPoliciesArePublished(t *testing.T) {
 }
 
 func TestContainerCannotClaimAnotherNode(t *testing.T) {
-	containers := []planner.Container{{Pod: record.Pod{Labels: map[string]string{schema.NodeLabel: "beta"}}}}
+	containers := []round.Container{{Pod: record.Pod{Labels: map[string]string{schema.NodeLabel: "beta"}}}}
 	c := &schema.Config{Services: []*schema.Service{{Selector: map[string]string{schema.NodeLabel: "beta"}}}}
 
 	if got := new(labelFilter).apply(containers, c)[0]; len(got.Labels) > 0 || got.Digests != record.DigestLabels(nil) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -65,18 +66,18 @@ type bridgeReader interface {
 // NewPorts returns the ports of this host.
 func NewPorts() *Ports { return &Ports{bridge: kernelBridge{}, now: time.Now} }
 
-// Unheld returns the ports of Docker's containers without their links.
-func Unheld(all []Container) []compile.DockerPort {
-	return lists.Map(lists.Filter(all, isOfDocker), Container.port)
+// UnboundPorts returns the ports of Docker's containers without their links.
+func UnboundPorts(all []round.Container) []compile.DockerPort {
+	return lists.Map(lists.Filter(all, isOfDocker), dockerPort)
 }
 
-func (c Container) port() compile.DockerPort {
+func dockerPort(c round.Container) compile.DockerPort {
 	return compile.DockerPort{MAC: c.MAC, Addresses: c.Addresses, Published: c.Published, OtherNetworks: c.OtherNetworks}
 }
 
 // List returns the ports of Docker's containers. A port that has had its addresses keeps them while it exists,
 // even if Docker does not list the container. observed returns the ports that an earlier process has allowed.
-func (p *Ports) List(bridge string, all []Container, observed func() []compile.DockerPort) []compile.DockerPort {
+func (p *Ports) List(bridge string, all []round.Container, observed func() []compile.DockerPort) []compile.DockerPort {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -99,7 +100,7 @@ func (p *Ports) List(bridge string, all []Container, observed func() []compile.D
 	}
 
 	for _, c := range all {
-		port, link := c.port(), p.links[c.Endpoint]
+		port, link := dockerPort(c), p.links[c.Endpoint]
 		if !slices.ContainsFunc(c.Addresses, func(a netip.Addr) bool { return !p.mayUse(link, a, claims[a]) }) {
 			port.Link = link
 		}
@@ -132,7 +133,7 @@ func (p *Ports) mayUse(link string, a netip.Addr, containers int) bool {
 }
 
 // findLinks finds the ports of new containers. It asks only the host, because a container can change its own links.
-func (p *Ports) findLinks(all []Container, read func() (map[string]int, error)) {
+func (p *Ports) findLinks(all []round.Container, read func() (map[string]int, error)) {
 	links, missing := map[string]string{}, map[string]missingPort{}
 	for _, c := range all {
 		link, err := p.links[c.Endpoint], error(nil)
@@ -148,13 +149,13 @@ func (p *Ports) findLinks(all []Container, read func() (map[string]int, error)) 
 		if !known {
 			m.since = p.now()
 		}
-		m.container, m.err = c.Name, err
+		m.container, m.err = c.ContainerName, err
 		missing[c.Endpoint] = m
 	}
 	p.links, p.missing = links, missing
 }
 
-func (p *Ports) findLink(c Container, read func() (map[string]int, error)) (string, error) {
+func (p *Ports) findLink(c round.Container, read func() (map[string]int, error)) (string, error) {
 	ports, err := read()
 	if err != nil {
 		return "", err

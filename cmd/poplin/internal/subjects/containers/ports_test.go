@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -44,9 +46,10 @@ func newPortsFixture(t *testing.T, kernel fakeBridge) *portsFixture {
 func (f *portsFixture) round(complete bool, want string, containers ...string) {
 	f.t.Helper()
 
-	var all []Container
+	var all []round.Container
 	for _, name := range containers {
-		all = append(all, Container{Engine: schema.Docker, Name: name, Endpoint: name, Netns: name, Addresses: sharedAddress})
+		pod := record.Pod{Engine: schema.Docker, Addresses: sharedAddress}
+		all = append(all, round.Container{Pod: pod, ContainerName: name, Endpoint: name, Netns: name})
 	}
 	ports := f.List("docker0", all, func() []compile.DockerPort { return f.observed })
 	_, f.retry = f.Record(ports, complete)

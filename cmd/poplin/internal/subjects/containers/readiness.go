@@ -11,8 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/health"
@@ -153,12 +152,12 @@ func netnsInode(p *schema.Pod, namespaces map[string]uint64) (uint64, bool) {
 	if p.HostNetwork {
 		return 0, true
 	}
-	inode, exists := namespaces[planner.NetnsName(p)]
+	inode, exists := namespaces[round.NetnsName(p)]
 	return inode, exists
 }
 
 // configureProber configures the prober for the pods whose namespaces exist.
-func (r *Readiness) configureProber(in planner.Inputs, result planner.Result, namespaces map[string]uint64) {
+func (r *Readiness) configureProber(in round.Inputs, result round.Result, namespaces map[string]uint64) {
 	var pods []health.Pod
 	for _, p := range in.Revision.Config.PodsOn(in.Node) {
 		inode, exists := netnsInode(p, namespaces)
@@ -178,7 +177,7 @@ func (r *Readiness) probedPod(p *schema.Pod, inode uint64, addresses []netip.Add
 	_, restored := r.restored[p.Meta.Name]
 	delete(r.restored, p.Meta.Name)
 	return health.Pod{
-		Name: p.Meta.Name, Netns: planner.NetnsName(p), Instance: inode, Addresses: addresses,
+		Name: p.Meta.Name, Netns: round.NetnsName(p), Instance: inode, Addresses: addresses,
 		TCPPorts: tcpPorts(p), Probes: p.Probes, WasReady: restored,
 	}
 }
@@ -198,7 +197,7 @@ func tcpPorts(p *schema.Pod) []uint16 {
 // saveReady saves which pods are announced as ready, for the next start. It does
 // not wait for the disk: if the file is lost, pods are not ready until they are
 // probed.
-func (r *Readiness) saveReady(result planner.Result, namespaces map[string]uint64) {
+func (r *Readiness) saveReady(result round.Result, namespaces map[string]uint64) {
 	ready := map[schema.Name]uint64{}
 	for _, p := range result.View.Self.Pods {
 		if p.Ready {
@@ -228,7 +227,7 @@ func (r *Readiness) Run(ctx context.Context) error {
 }
 
 // Prepare saves which pods a round announces as ready, and probes the pods of that round from now on.
-func (r *Readiness) Prepare(in planner.Inputs, result planner.Result, namespaces map[string]uint64) {
+func (r *Readiness) Prepare(in round.Inputs, result round.Result, namespaces map[string]uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -238,7 +237,7 @@ func (r *Readiness) Prepare(in planner.Inputs, result planner.Result, namespaces
 }
 
 // Problems reports pods that never become ready because exec probes are disabled on this node.
-func (r *Readiness) Problems(snap rounds.Snapshot) []record.Problem {
+func (r *Readiness) Problems(snap round.Snapshot) []record.Problem {
 	var out []record.Problem
 	for _, p := range snap.Inputs.Revision.Config.PodsOn(r.o.Node) {
 		if !r.o.ExecProbes && slices.ContainsFunc(p.Probes, func(probe schema.Probe) bool { return probe.Exec != nil }) {

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
@@ -57,7 +56,7 @@ var (
 
 // runRound calls the methods of readiness as computeDesired does.
 func (r *Readiness) runRound(c *schema.Config, namespaces map[string]uint64) map[schema.Name]bool {
-	in := planner.Inputs{
+	in := round.Inputs{
 		Host: compile.Host{Node: "node-1", Underlay: compile.Underlay{Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}}, Revision: &revision.Revision{Config: c}, PodsUp: map[string]bool{},
 
 		Health: r.Health(c.PodsOn("node-1"), namespaces),
@@ -65,7 +64,7 @@ func (r *Readiness) runRound(c *schema.Config, namespaces map[string]uint64) map
 	if namespaces["default_web"] != 0 {
 		in.PodsUp["default_web"] = true
 	}
-	result := planner.Compute(in, compile.New())
+	result := round.Compute(in, compile.New())
 	r.Prepare(in, result, namespaces)
 	out := map[schema.Name]bool{}
 	for _, p := range result.View.Self.Pods {
@@ -176,7 +175,7 @@ func TestDisabledProbeProblems(t *testing.T) {
 		{Meta: schema.Meta{Name: schema.Name{Namespace: "default", Name: "here"}}, NodeName: "node-1", Probes: []schema.Probe{{Exec: []string{"true"}}}},
 		{Meta: schema.Meta{Name: schema.Name{Namespace: "default", Name: "there"}}, NodeName: "node-2", Probes: []schema.Probe{{Exec: []string{"true"}}}},
 	}}
-	var snap rounds.Snapshot
+	var snap round.Snapshot
 	snap.Inputs.Revision = &revision.Revision{Config: config}
 
 	got := (&Readiness{o: ReadinessOptions{Node: "node-1"}}).Problems(snap)

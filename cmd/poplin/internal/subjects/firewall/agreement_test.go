@@ -12,7 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
@@ -44,9 +44,9 @@ func parse(t interface{ Fatalf(string, ...any) }, common, own string) *schema.Co
 	return config
 }
 
-var testHost = contract.Host{
+var testHost = hostfit.Access{
 	Node: "alpha", Addresses: hostAddresses, SSHPorts: []uint16{22}, HasSSH: true, Engines: []string{"docker0"}, Guests: []string{"virbr0"},
-	PeerSubnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Learned: contract.Learned{Underlay: "wg1"},
+	PeerSubnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Learned: hostfit.Learned{Underlay: "wg1"},
 }
 
 func drawSettings(t *rapid.T, modes ...string) string {
@@ -175,9 +175,9 @@ func TestPlanExplainAndKernelAgree(t *testing.T) {
 // checkPlan compares the lines of a plan with what the kernel has done to a packet.
 func checkPlan(t *rapid.T, step rules.Step, p access.Packet, passed, passes bool) {
 	to := p.Destination
-	client := contract.Client{Address: p.Source.Addr(), Link: p.Link, Protocol: p.Protocol, Port: to.Port(), To: to.Addr()}
-	a := answer{Host: contract.Host{Node: "alpha"}}
-	addClients(&a.Host, []contract.RoutedClient{{Client: client, Bridge: p.Bridge}})
+	client := hostfit.Client{Address: p.Source.Addr(), Link: p.Link, Protocol: p.Protocol, Port: to.Port(), To: to.Addr()}
+	a := answer{Host: hostfit.Access{Node: "alpha"}}
+	addClients(&a.Host, []hostfit.RoutedClient{{Client: client, Bridge: p.Bridge}})
 	a.Ports.Ports = []view.Port{{Port: client.Port, Protocol: p.Protocol.Name(), Program: "server"}}
 
 	lines := lostClients(step, a)

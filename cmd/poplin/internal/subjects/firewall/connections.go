@@ -6,25 +6,25 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
 	"github.com/poplin-net/poplin/reconciler/nft"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // locator finds the links of a packet of which only the addresses are known.
 type locator struct {
-	host     contract.Host
+	host     hostfit.Access
 	rules    access.Ruleset
 	networks []host.Network
 	routes   host.Routes
 }
 
-func newLocator(h contract.Host, r access.Ruleset) locator {
+func newLocator(h hostfit.Access, r access.Ruleset) locator {
 	return locator{host: h, rules: r, networks: host.Networks(r.Engines), routes: host.Routes{}}
 }
 
@@ -62,17 +62,17 @@ func (l locator) connections(ctx context.Context) ([]nft.Connection, error) {
 }
 
 // addOpenClients adds the clients that have a connection now to a host.
-func addOpenClients(ctx context.Context, h *contract.Host, r access.Ruleset) error {
+func addOpenClients(ctx context.Context, h *hostfit.Access, r access.Ruleset) error {
 	l := newLocator(*h, r)
 	connections, err := l.connections(ctx)
 
-	seen := map[contract.RoutedClient]bool{}
-	var clients []contract.RoutedClient
+	seen := map[hostfit.RoutedClient]bool{}
+	var clients []hostfit.RoutedClient
 
 	for _, c := range lists.Filter(connections, func(c nft.Connection) bool { return c.IsOpen }) {
 		p := l.packetOf(c)
-		client := contract.RoutedClient{Bridge: p.Bridge}
-		client.Client = contract.Client{Address: c.From.Addr(), Link: p.Link, Protocol: c.Protocol, Port: c.To.Port(), To: c.To.Addr()}
+		client := hostfit.RoutedClient{Bridge: p.Bridge}
+		client.Client = hostfit.Client{Address: c.From.Addr(), Link: p.Link, Protocol: c.Protocol, Port: c.To.Port(), To: c.To.Addr()}
 
 		if !seen[client] {
 			seen[client] = true
@@ -80,7 +80,7 @@ func addOpenClients(ctx context.Context, h *contract.Host, r access.Ruleset) err
 		}
 	}
 
-	slices.SortFunc(clients, func(a, b contract.RoutedClient) int {
+	slices.SortFunc(clients, func(a, b hostfit.RoutedClient) int {
 		return cmp.Or(a.Address.Compare(b.Address), cmp.Compare(a.Port, b.Port))
 	})
 	addClients(h, clients)
@@ -88,7 +88,7 @@ func addOpenClients(ctx context.Context, h *contract.Host, r access.Ruleset) err
 }
 
 // addClients adds each client to the list of a host that has its kind.
-func addClients(h *contract.Host, clients []contract.RoutedClient) {
+func addClients(h *hostfit.Access, clients []hostfit.RoutedClient) {
 	for _, c := range clients {
 		if c.Bridge == "" {
 			h.Clients = append(h.Clients, c.Client)
@@ -99,7 +99,7 @@ func addClients(h *contract.Host, clients []contract.RoutedClient) {
 }
 
 // isSSH reports whether a packet is for the SSH server of a host.
-func isSSH(h contract.Host, p access.Packet) bool {
+func isSSH(h hostfit.Access, p access.Packet) bool {
 	isAddress := len(h.SSHAddresses) == 0 || slices.Contains(h.SSHAddresses, p.Destination.Addr())
 	return p.Protocol == schema.TCP && p.Bridge == "" && isAddress && slices.Contains(h.SSHPorts, p.Destination.Port())
 }

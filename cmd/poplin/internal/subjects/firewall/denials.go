@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
@@ -21,7 +21,7 @@ const maxAddedRows = 100
 var kernelProtocols = []schema.Protocol{4, 41, 47, 50, 51, 115}
 
 // addDenials adds the recorded clients that the rules still deny to the answer of a node, and returns them.
-func (a *answer) addDenials(l locator) ([]contract.RoutedClient, error) {
+func (a *answer) addDenials(l locator) ([]hostfit.RoutedClient, error) {
 	record, err := table.ReadRecord()
 	now := time.Now()
 
@@ -35,10 +35,10 @@ func (a *answer) addDenials(l locator) ([]contract.RoutedClient, error) {
 	slices.SortFunc(record.Denials, func(a, b table.Denial) int { return cmp.Or(cmp.Compare(a.Age, b.Age), a.Client.Compare(b.Client)) })
 	rows := newRowIndex(a.Ports.Ports)
 
-	var clients []contract.RoutedClient
+	var clients []hostfit.RoutedClient
 	for _, d := range record.Denials {
-		c := contract.RoutedClient{Bridge: l.bridgeTo(d.To)}
-		c.Client = contract.Client{Address: d.Client, Link: d.Link, Protocol: d.Port.Protocol, Port: d.Port.First, To: d.To}
+		c := hostfit.RoutedClient{Bridge: l.bridgeTo(d.To)}
+		c.Client = hostfit.Client{Address: d.Client, Link: d.Link, Protocol: d.Port.Protocol, Port: d.Port.First, To: d.To}
 		if c.Link == "" {
 			c.Link = l.routes.LinkTo(d.Client)
 		}
@@ -86,7 +86,7 @@ func newRowIndex(ports []view.Port) *rowIndex {
 }
 
 // of returns the rows of the port that a client has dialled. It adds one if something without a listener on the host takes the packets.
-func (x *rowIndex) of(c contract.RoutedClient, r access.Ruleset) []int {
+func (x *rowIndex) of(c hostfit.RoutedClient, r access.Ruleset) []int {
 	port := access.Port(c.Protocol, c.Port)
 	if found := lists.Filter(x.byPort[port], func(i int) bool { return isRowOf(x.ports[i], c) }); len(found) > 0 {
 		return found
@@ -123,7 +123,7 @@ func (x *rowIndex) list(row int, d view.Denial) {
 }
 
 // isRowOf reports whether a row has the port and the address that a client has dialled.
-func isRowOf(p view.Port, c contract.RoutedClient) bool {
+func isRowOf(p view.Port, c hostfit.RoutedClient) bool {
 	return p.Access != view.Local && p.Bridge == c.Bridge && portsOf(p) == access.Port(c.Protocol, c.Port) && isOn(p, c.To)
 }
 

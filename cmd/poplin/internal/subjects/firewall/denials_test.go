@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -75,7 +75,7 @@ func TestAuditNamesWhatEnforceWouldDrop(t *testing.T) {
 		t.Errorf("status: got %q, want %q", listed, want)
 	}
 
-	lines := lists.Map(lostClients(step, a), func(c planner.Consequence) string { return c.What })
+	lines := lists.Map(lostClients(step, a), func(c api.Consequence) string { return c.What })
 	want = []string{
 		"alpha: vrrp (keepalived) loses fe80::2 on br-lan",
 		"alpha: 67/udp (dnsmasq) loses 0.0.0.0 on eth0",

@@ -8,8 +8,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 )
 
-// Explain returns what the table does with a packet that arrives at the host, or "" if it does not check it. first is
-// the route to the packet's destination before any translation, and path what Poplin's other tables make of it.
+// Explain implements explain.Check for the packets that arrive at the host.
 func (f *Firewall) Explain(packet ruleset.Packet, first ruleset.Hop, path ruleset.Path) (verdict string, drops bool) {
 	f.mu.Lock()
 	rules := f.kernel.rules

@@ -1,5 +1,6 @@
 // Package firewall is the daemon's part of spec.firewall: it keeps the table of the host up to date, and says what is open.
 //
+//	subject.go          all that the daemon knows of this package
 //	firewall.go         the loop that follows the documents and the host
 //	saved.go            the rules for the next boot, and what a restart must not forget
 //	kernel.go           the state of the table
@@ -23,7 +24,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -31,15 +31,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/wake"
@@ -55,20 +54,9 @@ const (
 	sourceInterval = 5 * time.Minute
 )
 
-// Options connect a Firewall to the daemon.
-type Options struct {
-	Node, StateDir, ConfigDir string
-	Spool                     *durable.Spool
-	Documents                 *revision.Follower
-	// Servers returns the servers that the node must keep reaching, and Verdict what it says about a probation.
-	Servers func() []hostfit.Server
-	Verdict func() record.Verdict
-	Log     *slog.Logger
-}
-
 // Firewall follows spec.firewall on one host. It is safe for concurrent use.
 type Firewall struct {
-	o      Options
+	o      contract.Process
 	reader host.Reader
 	wake   chan struct{}
 	// isDamaged says that another program has changed the table.
@@ -93,12 +81,12 @@ type Firewall struct {
 // compilation has the rules of the running revision, and those of the confirmed one.
 type compilation struct {
 	revision           *revision.Revision
-	host               contract.Host
+	host               hostfit.Access
 	running, confirmed access.Ruleset
 }
 
 // New returns a Firewall that continues from the state directory. It changes nothing.
-func New(o Options) *Firewall {
+func New(o contract.Process) *Firewall {
 	f := &Firewall{o: o, wake: make(chan struct{}, 1)}
 
 	var err error
@@ -153,7 +141,7 @@ func (f *Firewall) Run(ctx context.Context) error {
 // watchBridges updates the table before the first container of a new bridge has started. If events are lost, the polls catch up.
 func (f *Firewall) watchBridges(ctx context.Context) {
 	for {
-		err := host.WatchBridges(ctx, func() { wake.Signal(f.wake) })
+		err := hostfacts.WatchBridges(ctx, func() { wake.Signal(f.wake) })
 		if !wake.Wait(ctx, time.After(pollInterval)) {
 			return
 		}
@@ -177,8 +165,8 @@ func (f *Firewall) needsPolls() bool {
 	return f.compiled.running.IsOn() || f.state.Rules.IsOn() || len(f.state.Logins) > 0 || f.err != nil
 }
 
-// Prepare implements rounds.Component.Prepare. It updates the table before the round, so that a node which is in sync has its rules.
-func (f *Firewall) Prepare(in planner.Inputs, result planner.Result) {
+// Prepare implements contract.Component.Prepare. It updates the table before the round, so that a node which is in sync has its rules.
+func (f *Firewall) Prepare(in round.Inputs, result round.Result) {
 	f.mu.Lock()
 	learned := learnedFrom(in, result, f.state.Learned)
 	subnets := peerSubnets(result)
@@ -192,8 +180,8 @@ func (f *Firewall) Prepare(in planner.Inputs, result planner.Result) {
 	f.follow(isChanged)
 }
 
-// Finish implements rounds.Component.Finish. It follows a revision also if its round has failed before Prepare.
-func (f *Firewall) Finish(rounds.Snapshot) { f.follow(false) }
+// Finish implements contract.Component.Finish. It follows a revision also if its round has failed before Prepare.
+func (f *Firewall) Finish(round.Snapshot) { f.follow(false) }
 
 func (f *Firewall) follow(isHostChanged bool) {
 	running := f.o.Documents.Current()

@@ -5,9 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
 	"github.com/poplin-net/poplin/reconciler/docker"
@@ -72,7 +71,7 @@ func needsOf(c *schema.Config, inventory host.Inventory) access.Needs {
 			return s.Program == "" && g.Kind == access.Cluster && g.Opens(s.Protocol, netip.AddrPortFrom(s.Address, s.First))
 		}
 		isChosen := func(p schema.Ports) bool { return p.Protocol == s.Protocol && p.First <= s.Last && s.First <= p.Last }
-		stranger := access.PacketOf(contract.Client{Protocol: s.Protocol, Port: s.First, To: s.Address})
+		stranger := access.PacketOf(hostfit.Client{Protocol: s.Protocol, Port: s.First, To: s.Address})
 
 		switch {
 		case rules.Check(stranger).Passes, slices.ContainsFunc(rules.Grants, isTunnel):
@@ -102,7 +101,7 @@ func addPorts(list []access.ProgramPorts, s host.Served) []access.ProgramPorts {
 
 // rulesOf compiles a revision. A new host starts before the commit with its Node, which has the entries for its programs.
 // So a host begins to enforce only when the documents list it. One that was removed goes on enforcing.
-func (f *Firewall) rulesOf(c, fallback *schema.Config, h contract.Host) access.Ruleset {
+func (f *Firewall) rulesOf(c, fallback *schema.Config, h hostfit.Access) access.Ruleset {
 	rules := access.Compile(c, fallback, h)
 	if rules.Enforces() && !rollout.IsMember(c, f.o.Node) && !f.state.Rules.Enforces() {
 		rules.Mode = schema.FirewallAudit

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
@@ -24,7 +25,7 @@ func TestNewHostEnforcesOnlyWithItsNode(t *testing.T) {
 		{"removed", schema.FirewallEnforce, schema.FirewallEnforce},
 		{"alpha", schema.FirewallAudit, schema.FirewallEnforce},
 	} {
-		f := Firewall{o: Options{Node: step.node}}
+		f := Firewall{o: contract.Process{Node: step.node}}
 		f.state.Rules.Mode = step.before
 
 		if got := f.rulesOf(c, nil, access.AssumedHost(step.node)).Mode; got != step.want {

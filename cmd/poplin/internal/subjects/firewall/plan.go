@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
@@ -28,23 +28,15 @@ const (
 	shownLines = 50
 )
 
-// MayChangeAccess reports whether a step changes the Cluster or a Node while some node enforces before or after it.
-func MayChangeAccess(before, after *schema.Config) bool {
-	enforces := func(c *schema.Config) bool {
-		isEnforcing := func(n *schema.Node) bool { return n.Firewall.Mode == schema.FirewallEnforce }
-		return c.Cluster.Firewall.Mode == schema.FirewallEnforce || slices.ContainsFunc(c.Nodes, isEnforcing)
-	}
-	return (enforces(before) || enforces(after)) && !rollout.SameNetwork(before, after)
-}
-
 // AddToPlan adds the clients that lose access on any node, and the programs whose ports close or open.
-func (s *Survey) AddToPlan(ctx context.Context, plan *api.Plan, before, after *schema.Config) {
-	if !MayChangeAccess(before, after) {
+func (s *Survey) AddToPlan(ctx context.Context, plan *api.Plan, change contract.Change) {
+	before, after := change.Before, change.After
+	if !rules.MayChangeAccess(before, after) {
 		return
 	}
 	all := s.collect(ctx, topicClients)
 
-	var losses, others []planner.Consequence
+	var losses, others []api.Consequence
 	for _, a := range all.answers {
 		node := a.Host.Node
 		if !rollout.IsMember(after, node) {
@@ -61,7 +53,7 @@ func (s *Survey) AddToPlan(ctx context.Context, plan *api.Plan, before, after *s
 		}
 	}
 
-	firstHarmless := slices.IndexFunc(plan.Consequences, func(c planner.Consequence) bool { return c.Severity != planner.Harmful })
+	firstHarmless := slices.IndexFunc(plan.Consequences, func(c api.Consequence) bool { return c.Severity != api.Harmful })
 	if firstHarmless < 0 {
 		firstHarmless = len(plan.Consequences)
 	}
@@ -98,26 +90,26 @@ func describeAudit(node string, since time.Time) string {
 	return "an audit knows the clients of the last 24 hours"
 }
 
-func shorten(list []planner.Consequence) []planner.Consequence {
+func shorten(list []api.Consequence) []api.Consequence {
 	omitted := len(list) - shownLines
 	if omitted <= 0 {
 		return list
 	}
 
-	rest := planner.Consequence{What: "firewall: " + schema.Plural(omitted, "more line"), Omitted: omitted, Severity: list[0].Severity}
+	rest := api.Consequence{What: "firewall: " + schema.Plural(omitted, "more line"), Omitted: omitted, Severity: list[0].Severity}
 	return append(list[:shownLines], rest)
 }
 
 // lostClients returns a line for each port that a client uses, or has used during the audit, and can no longer reach.
-func lostClients(step rules.Step, a answer) []planner.Consequence {
+func lostClients(step rules.Step, a answer) []api.Consequence {
 	// destination has an address only if the host routes the packets.
 	type destination struct {
 		port    schema.Ports
 		address netip.Addr
 	}
-	lost := map[destination][]contract.RoutedClient{}
+	lost := map[destination][]hostfit.RoutedClient{}
 
-	forHost := lists.Map(a.Host.Clients, func(c contract.Client) contract.RoutedClient { return contract.RoutedClient{Client: c} })
+	forHost := lists.Map(a.Host.Clients, func(c hostfit.Client) hostfit.RoutedClient { return hostfit.RoutedClient{Client: c} })
 	for _, c := range slices.Concat(forHost, a.Host.RoutedClients) {
 		if p := access.RoutedPacketOf(c); step.Before.Drops(p) || !step.After.Drops(p) {
 			continue
@@ -130,25 +122,25 @@ func lostClients(step rules.Step, a answer) []planner.Consequence {
 		lost[to] = append(lost[to], c)
 	}
 
-	var out []planner.Consequence
+	var out []api.Consequence
 	inOrder := func(a, b destination) int { return cmp.Or(a.address.Compare(b.address), comparePorts(a.port, b.port)) }
 
 	for _, to := range slices.SortedFunc(maps.Keys(lost), inOrder) {
 		if port := describeLost(a.Ports.Ports, lost[to]); port != "" {
 			what := fmt.Sprintf("%s: %s loses %s", a.Host.Node, port, clientNames(lost[to]))
-			out = append(out, planner.Consequence{What: schema.Printable(what), Severity: planner.Harmful})
+			out = append(out, api.Consequence{What: schema.Printable(what), Severity: api.Harmful})
 		}
 	}
 	return out
 }
 
 // describeLost names the port of some clients with its program. It returns "" for packets that nobody has wanted.
-func describeLost(rows []view.Port, clients []contract.RoutedClient) string {
+func describeLost(rows []view.Port, clients []hostfit.RoutedClient) string {
 	c := clients[0]
 	port := access.Port(c.Protocol, c.Port)
 
 	row := slices.IndexFunc(rows, func(p view.Port) bool {
-		return portsOf(p) == port && slices.ContainsFunc(clients, func(c contract.RoutedClient) bool { return isRowOf(p, c) })
+		return portsOf(p) == port && slices.ContainsFunc(clients, func(c hostfit.RoutedClient) bool { return isRowOf(p, c) })
 	})
 
 	switch {
@@ -162,17 +154,17 @@ func describeLost(rows []view.Port, clients []contract.RoutedClient) string {
 	return ""
 }
 
-func clientNames(clients []contract.RoutedClient) string {
-	slices.SortFunc(clients, func(a, b contract.RoutedClient) int {
+func clientNames(clients []hostfit.RoutedClient) string {
+	slices.SortFunc(clients, func(a, b hostfit.RoutedClient) int {
 		return cmp.Or(a.Address.Compare(b.Address), cmp.Compare(a.Link, b.Link))
 	})
-	names := lists.Map(clients, func(c contract.RoutedClient) string { return view.Denial{Address: c.Address, Link: c.Link}.Client() })
+	names := lists.Map(clients, func(c hostfit.RoutedClient) string { return view.Denial{Address: c.Address, Link: c.Link}.Client() })
 
 	return text.JoinFirst(slices.Compact(names), shownNames, ", ")
 }
 
 // changedPorts returns a line for the ports of programs that close for all, and one for closed ones that open.
-func changedPorts(step rules.Step, a answer) []planner.Consequence {
+func changedPorts(step rules.Step, a answer) []api.Consequence {
 	isClosed := func(r access.Ruleset, p view.Port) bool {
 		verdict, _ := judge(r, p)
 		return r.Enforces() && verdict == view.Closed
@@ -192,11 +184,11 @@ func changedPorts(step rules.Step, a answer) []planner.Consequence {
 		}
 	}
 
-	var out []planner.Consequence
+	var out []api.Consequence
 	add := func(verb string, ports []string) {
 		if len(ports) > 0 {
 			what := fmt.Sprintf("%s: the firewall %s %s", a.Host.Node, verb, text.JoinFirst(ports, shownNames, ", "))
-			out = append(out, planner.Consequence{What: schema.Printable(what), Severity: planner.Warning})
+			out = append(out, api.Consequence{What: schema.Printable(what), Severity: api.Warning})
 		}
 	}
 

@@ -10,14 +10,13 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/docker"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -76,7 +75,7 @@ func (s *Survey) listenerUses(ctx context.Context, r access.Ruleset) ([]use, err
 	var published []docker.PublishedPort
 	var dockerErr error
 	if slices.ContainsFunc(listeners, func(l host.Listener) bool { return l.Owner.IsDocker() }) {
-		published, dockerErr = docker.PublishedPorts(ctx, s.DockerSocket)
+		published, dockerErr = docker.PublishedPorts(ctx, s.Containers.DockerSocket)
 	}
 
 	byPort := map[string][]docker.PublishedPort{}
@@ -114,7 +113,7 @@ func (s *Survey) listenerUses(ctx context.Context, r access.Ruleset) ([]use, err
 func portKey(protocol string, port uint16) string { return fmt.Sprintf("%d/%s", port, protocol) }
 
 // translatedUses returns the ports that Poplin translates, which have no socket.
-func translatedUses(r access.Ruleset, h contract.Host, snap rounds.Snapshot) []use {
+func translatedUses(r access.Ruleset, h hostfit.Access, snap round.Snapshot) []use {
 	var out []use
 	for _, g := range r.Grants {
 		if g.Kind != access.Frontend {
@@ -134,7 +133,7 @@ func translatedUses(r access.Ruleset, h contract.Host, snap rounds.Snapshot) []u
 }
 
 // containerUses returns the ports that Poplin publishes for the containers of its CNI plugin.
-func containerUses(in planner.Inputs) (out []use) {
+func containerUses(in round.Inputs) (out []use) {
 	for _, c := range in.Containers {
 		for _, p := range c.HostPorts {
 			out = append(out, use{port: access.Port(p.Protocol, p.Port), address: p.Address, program: c.Name})

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
@@ -14,8 +14,8 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// Problems implements rounds.Component.Problems.
-func (f *Firewall) Problems(rounds.Snapshot) []record.Problem {
+// Problems implements contract.Component.Problems.
+func (f *Firewall) Problems(round.Snapshot) []record.Problem {
 	f.mu.Lock()
 	mode := f.compiled.running.Mode
 	f.mu.Unlock()
@@ -50,7 +50,7 @@ func (f *Firewall) failure() (what string, isCritical bool) {
 		return "", false
 	}
 
-	cause := rounds.FirstLines(f.err)
+	cause := round.FirstLines(f.err)
 	mustEnforce := f.compiled.running.Enforces() && !f.isSwitchedOff()
 
 	switch isEnforcing := table.IsEnforcing(); {
@@ -62,8 +62,8 @@ func (f *Firewall) failure() (what string, isCritical bool) {
 	return "the firewall may differ from the documents: " + cause, false
 }
 
-// Describe implements rounds.Component.Describe. A node has not applied its revision while the firewall of that revision is missing.
-func (f *Firewall) Describe(s *api.Status, _ rounds.Snapshot) {
+// Describe implements contract.Component.Describe. A node has not applied its revision while the firewall of that revision is missing.
+func (f *Firewall) Describe(s *api.Status, _ round.Snapshot) {
 	if what, isCritical := f.failure(); isCritical {
 		s.InSync = false
 		s.AppliedDigest = ""

@@ -7,13 +7,14 @@ import (
 	"log/slog"
 	"os"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // Restore loads the saved rules if the table is missing. It is for a host whose daemon may not run.
 func Restore(ctx context.Context, stateDir, runDir string, log *slog.Logger) error {
-	f := &Firewall{o: Options{StateDir: stateDir, Log: log}}
+	f := &Firewall{o: contract.Process{StateDir: stateDir, Log: log}}
 	defer f.Close()
 
 	if f.isSwitchedOff() { // also if the saved rules are lost, or older than those of a probation

@@ -9,13 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -27,11 +25,11 @@ type saved struct {
 	// Rules are those of the confirmed revision.
 	Rules access.Ruleset `json:"rules"`
 	// The next three keep the ports as they are while the daemon or the SSH server starts.
-	Learned      contract.Learned `json:"learned"`
-	SSHPorts     []uint16         `json:"sshPorts,omitempty"`
-	SSHAddresses []netip.Addr     `json:"sshAddresses,omitempty"`
+	Learned      hostfit.Learned `json:"learned"`
+	SSHPorts     []uint16        `json:"sshPorts,omitempty"`
+	SSHAddresses []netip.Addr    `json:"sshAddresses,omitempty"`
 	// Logins were found for a revision that is held back. Without them, a logout or a reboot would let it pass.
-	Logins []contract.Client `json:"logins,omitempty"`
+	Logins []hostfit.Client `json:"logins,omitempty"`
 
 	// pods is in a file of its own, so that 0.5.0 still reads this one after a downgrade.
 	pods savedPods
@@ -39,9 +37,9 @@ type saved struct {
 
 // savedPods is the content of durable.FirewallPods.
 type savedPods struct {
-	Rules       access.PodRules   `json:"rules"`
-	PeerSubnets []netip.Prefix    `json:"peerSubnets,omitempty"`
-	KeptLogins  []contract.Client `json:"keptLogins,omitempty"`
+	Rules       access.PodRules  `json:"rules"`
+	PeerSubnets []netip.Prefix   `json:"peerSubnets,omitempty"`
+	KeptLogins  []hostfit.Client `json:"keptLogins,omitempty"`
 }
 
 // loadSaved reads the state. If only the rules for pods cannot be read, it returns the others with the error.
@@ -69,7 +67,7 @@ func isOfFormerRelease(r access.Ruleset) bool { return slices.Contains(r.Inside,
 
 // keepLogins updates the SSH clients that 0.5.0 admitted without an entry, such as a VPN in a container. An upgrade must not
 // lock them out. Each stays until the documents admit it.
-func (f *Firewall) keepLogins(ctx context.Context, c *schema.Config, h contract.Host) {
+func (f *Firewall) keepLogins(ctx context.Context, c *schema.Config, h hostfit.Access) {
 	logins := f.state.pods.KeptLogins
 	former := f.state.Rules
 
@@ -85,14 +83,14 @@ func (f *Firewall) keepLogins(ctx context.Context, c *schema.Config, h contract.
 			f.o.Log.Warn("the logins from before the upgrade are not all known", "error", err)
 		}
 
-		logins = lists.Filter(append(recent, last), func(c contract.Client) bool {
+		logins = lists.Filter(append(recent, last), func(c hostfit.Client) bool {
 			return c.Address.IsValid() && former.AdmitsLogin(c, h)
 		})
 	}
 
 	h.KeptLogins = nil
 	next := access.Compile(c, nil, h)
-	f.state.pods.KeptLogins = lists.Filter(logins, func(c contract.Client) bool { return !next.AdmitsLogin(c, h) })
+	f.state.pods.KeptLogins = lists.Filter(logins, func(c hostfit.Client) bool { return !next.AdmitsLogin(c, h) })
 }
 
 // save writes the state if it has changed.
@@ -136,7 +134,7 @@ func (f *Firewall) mayHoldBack() bool {
 const decisionTime = 3 * time.Second
 
 // readHost returns the host without its clients, and notes where SSH listens. The caller holds f.mu.
-func (f *Firewall) readHost() (contract.Host, error) {
+func (f *Firewall) readHost() (hostfit.Access, error) {
 	h, err := f.reader.Read(f.o.Node)
 	h.Learned = f.state.Learned
 	h.PeerSubnets = f.state.pods.PeerSubnets
@@ -156,7 +154,7 @@ func (f *Firewall) readHost() (contract.Host, error) {
 }
 
 // Host returns the host without its clients. servers are those that the node must keep reaching.
-func (f *Firewall) Host(c *schema.Config, servers []hostfit.Server) contract.Host {
+func (f *Firewall) Host(c *schema.Config, servers []hostfit.Server) hostfit.Access {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -170,7 +168,7 @@ func (f *Firewall) Host(c *schema.Config, servers []hostfit.Server) contract.Hos
 }
 
 // InspectFor returns the host with its clients if a revision would enforce its firewall, and otherwise nil.
-func (f *Firewall) InspectFor(ctx context.Context, next *schema.Config, servers []hostfit.Server) *contract.Host {
+func (f *Firewall) InspectFor(ctx context.Context, next *schema.Config, servers []hostfit.Server) *hostfit.Access {
 	if access.ModeOf(next, f.o.Node) != schema.FirewallEnforce {
 		return nil
 	}
@@ -183,7 +181,7 @@ func (f *Firewall) InspectFor(ctx context.Context, next *schema.Config, servers 
 }
 
 // addLastLogin adds the newest login if a revision can still begin to restrict SSH.
-func (f *Firewall) addLastLogin(ctx context.Context, h *contract.Host) {
+func (f *Firewall) addLastLogin(ctx context.Context, h *hostfit.Access) {
 	f.mu.Lock()
 	confirmed := f.state.Rules
 	f.mu.Unlock()
@@ -194,17 +192,17 @@ func (f *Firewall) addLastLogin(ctx context.Context, h *contract.Host) {
 
 	var err error
 	if h.LastLogin, err = host.LastLogin(ctx); err != nil {
-		h.LastLoginError = rounds.FirstLines(err)
+		h.LastLoginError = round.FirstLines(err)
 	}
 }
 
 // inspect returns the host with its clients.
-func (f *Firewall) inspect(ctx context.Context, c *schema.Config, servers []hostfit.Server) contract.Host {
+func (f *Firewall) inspect(ctx context.Context, c *schema.Config, servers []hostfit.Server) hostfit.Access {
 	h := f.Host(c, servers)
 
 	logins, err := host.Logins(ctx, h)
 	if err != nil {
-		h.LoginsError = rounds.FirstLines(err)
+		h.LoginsError = round.FirstLines(err)
 	}
 
 	f.mu.Lock()
@@ -218,7 +216,7 @@ func (f *Firewall) inspect(ctx context.Context, c *schema.Config, servers []host
 }
 
 // Remember keeps what admission has found out about the host, for as long as it holds a revision back.
-func (f *Firewall) Remember(h contract.Host) {
+func (f *Firewall) Remember(h hostfit.Access) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -245,7 +243,7 @@ func (f *Firewall) learnSource() {
 }
 
 // sourcePorts returns the ports of this host among the sources of the documents. They stay while no name is resolved.
-func (f *Firewall) sourcePorts(c *schema.Config, servers []hostfit.Server, h contract.Host) []uint16 {
+func (f *Firewall) sourcePorts(c *schema.Config, servers []hostfit.Server, h hostfit.Access) []uint16 {
 	sources := lists.Filter(servers, func(s hostfit.Server) bool { return s.IsSource })
 	if status := delivery.Status(f.o.ConfigDir); len(sources) == 0 && status != nil && len(status.Endpoints) > 0 {
 		return f.state.Learned.SourcePorts
@@ -270,8 +268,8 @@ func (f *Firewall) sourcePorts(c *schema.Config, servers []hostfit.Server, h con
 }
 
 // learnedFrom returns what a round knows about the other nodes.
-func learnedFrom(in planner.Inputs, result planner.Result, former contract.Learned) contract.Learned {
-	out := contract.Learned{Underlay: in.Underlay.Link, SourcePorts: former.SourcePorts}
+func learnedFrom(in round.Inputs, result round.Result, former hostfit.Learned) hostfit.Learned {
+	out := hostfit.Learned{Underlay: in.Underlay.Link, SourcePorts: former.SourcePorts}
 
 	for _, b := range in.Backends {
 		switch {
@@ -291,7 +289,7 @@ func learnedFrom(in planner.Inputs, result planner.Result, former contract.Learn
 }
 
 // peerSubnets returns the subnets of the other nodes, sorted.
-func peerSubnets(result planner.Result) []netip.Prefix {
+func peerSubnets(result round.Result) []netip.Prefix {
 	var out []netip.Prefix
 	for _, p := range result.View.Peers {
 		out = append(out, p.Subnets...)

@@ -11,19 +11,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
-var owner = contract.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP, Port: 22}
+var owner = hostfit.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP, Port: 22}
 
 // A host boots with the saved rules, before it has read any document.
 func TestCompatibleStateVersion8(t *testing.T) {
@@ -114,7 +116,7 @@ func TestUpgradeKeepsLoginsOfContainers(t *testing.T) {
 	t.Setenv("PATH", bin)
 
 	restricted := parse(t, "{mode: enforce, restrict: [22]}", "{}")
-	f := Firewall{o: Options{Log: slog.New(slog.DiscardHandler)}}
+	f := Firewall{o: contract.Process{Log: slog.New(slog.DiscardHandler)}}
 	f.state.Rules = access.Compile(restricted, nil, testHost)
 	f.state.Rules.Inside = []string{"lo", "poplin*", "pop.*", "docker0"}
 	f.state.Rules.Pods = access.PodRules{}
@@ -126,7 +128,7 @@ func TestUpgradeKeepsLoginsOfContainers(t *testing.T) {
 		h := testHost
 		h.KeptLogins = f.state.pods.KeptLogins
 		f.state.Rules = access.Compile(c, nil, h)
-		return f.state.Rules.AdmitsLogin(contract.Client{Address: netip.MustParseAddr(container), Link: "docker0", Protocol: schema.TCP}, h)
+		return f.state.Rules.AdmitsLogin(hostfit.Client{Address: netip.MustParseAddr(container), Link: "docker0", Protocol: schema.TCP}, h)
 	}
 
 	if !admits(restricted, "172.17.0.2") || admits(restricted, "172.17.0.3") || !admits(restricted, "172.17.0.2") {
@@ -141,16 +143,16 @@ func TestUpgradeKeepsLoginsOfContainers(t *testing.T) {
 
 func TestHoldOutlastsTheLogin(t *testing.T) {
 	dir, stateDir, log := t.TempDir(), t.TempDir(), slog.New(slog.DiscardHandler)
-	documents := revision.NewFollower(log, stateDir)
-	options := Options{Node: "alpha", StateDir: stateDir, Spool: durable.OpenSpool(stateDir, ""), Documents: documents, Log: log}
+	documents := revision.NewFollower(log, stateDir, subjects.Guards)
+	options := contract.Process{Node: "alpha", StateDir: stateDir, Spool: durable.OpenSpool(stateDir, ""), Documents: documents, Log: log}
 
 	f := New(options)
-	live := []contract.Client{owner}
-	documents.SetHostCheck(func(current, next *schema.Config) string {
+	live := []hostfit.Client{owner}
+	documents.SetHostCheck(func(current, next *schema.Config) guard.Reasons {
 		h := access.AssumedHost("alpha")
 		h.Logins = slices.Concat(live, f.state.Logins)
 		f.Remember(h)
-		return rules.CheckHost(current, next, h)
+		return guard.All(guard.Step{Before: current, After: next, Facts: &hostfit.Facts{Access: &h}}, rules.Guards.Guards...)
 	})
 
 	// offer delivers a revision, lets time pass, and restarts the firewall.
@@ -192,7 +194,7 @@ func TestHoldOutlastsTheLogin(t *testing.T) {
 
 func TestPlanNamesClientsOfPortsWithoutListener(t *testing.T) {
 	h := testHost
-	h.Clients = []contract.Client{owner, owner}
+	h.Clients = []hostfit.Client{owner, owner}
 	h.Clients[0].Port = 3389
 	h.Clients[1].Protocol = schema.UDP
 
@@ -203,7 +205,7 @@ func TestPlanNamesClientsOfPortsWithoutListener(t *testing.T) {
 }
 
 func TestSourcePorts(t *testing.T) {
-	f := Firewall{o: Options{ConfigDir: t.TempDir()}}
+	f := Firewall{o: contract.Process{ConfigDir: t.TempDir()}}
 	f.state.Learned.SourcePorts = []uint16{1}
 
 	server := func(name, address string, isSource bool) hostfit.Server {

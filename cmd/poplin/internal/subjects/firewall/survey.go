@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
-	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -40,11 +40,8 @@ const (
 
 // Survey asks all nodes what is open, and answers their questions. It works only when a person asks.
 type Survey struct {
-	Firewall     *Firewall
-	DockerSocket string
-	LastRound    func() rounds.Snapshot
-	Members      func() peerlist.Snapshot
-	Ask          questions.Transport
+	Firewall *Firewall
+	contract.Node
 
 	running singleflight.Group
 }
@@ -56,21 +53,11 @@ type question struct {
 
 type answer struct {
 	Ports      view.NodePorts `json:"ports"`
-	Host       contract.Host  `json:"host,omitzero"`
+	Host       hostfit.Access `json:"host,omitzero"`
 	Incomplete []string       `json:"incomplete,omitempty"`
 }
 
-// Components returns the parts that work beside the rounds. Firewall.Run is not among them, because it needs no revision.
-func (s *Survey) Components() []rounds.Component {
-	f := s.Firewall
-	reports := map[string]rounds.Report{view.ReportName: s.report}
-
-	return []rounds.Component{{
-		Prepare: f.Prepare, Finish: f.Finish, Problems: f.Problems, Describe: f.Describe, Answer: s.answerPeer, Reports: reports,
-	}}
-}
-
-func (s *Survey) report(ctx context.Context, _ rounds.Snapshot) any {
+func (s *Survey) report(ctx context.Context, _ round.Snapshot) any {
 	all := s.collect(ctx, topicPorts)
 
 	out := view.Ports{APIVersion: api.APIVersion, Kind: "Ports", Incomplete: all.incomplete}
@@ -159,7 +146,7 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 	a := answer{Ports: view.NodePorts{Node: f.o.Node, Mode: schema.FirewallOff}}
 	note := func(err error) {
 		if err != nil {
-			a.Incomplete = append(a.Incomplete, rounds.FirstLines(err))
+			a.Incomplete = append(a.Incomplete, round.FirstLines(err))
 		}
 	}
 
@@ -173,7 +160,7 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 	a.Ports.Ports = describePorts(append(uses, translatedUses(rules, h, snap)...), rules)
 	applySourceRanges(a.Ports.Ports, snap.Result.Services)
 
-	var denied []contract.RoutedClient
+	var denied []hostfit.RoutedClient
 	if rules.IsOn() {
 		a.Ports.Mode = rules.Mode
 		a.Ports.Inside = rules.Inside
@@ -202,7 +189,7 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 
 // current returns the rules in the kernel. Without a table it returns those of the documents with the mode off, which
 // still name the ports of Services and pods.
-func (f *Firewall) current() (access.Ruleset, contract.Host, error) {
+func (f *Firewall) current() (access.Ruleset, hostfit.Access, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -22,8 +22,8 @@ const (
 // siteAddresses has the addresses of this host and of its router.
 type siteAddresses []netip.Addr
 
-func siteAddressesOf(in planner.Inputs, result planner.Result, self *schema.Node, here sighting) siteAddresses {
-	out := slices.Concat(result.Host.Underlay.Addresses, in.NodeNames[self.AdvertiseName], planner.UnderlayAddresses(self))
+func siteAddressesOf(in round.Inputs, result round.Result, self *schema.Node, here sighting) siteAddresses {
+	out := slices.Concat(result.Host.Underlay.Addresses, in.NodeNames[self.AdvertiseName], round.UnderlayAddresses(self))
 	for _, at := range here.public {
 		out = append(out, at.Addr())
 	}

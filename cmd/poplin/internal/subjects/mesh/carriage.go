@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// verdictLifetime is how long the failure of a relay counts while no relay is in use.
-const verdictLifetime = 10 * time.Minute
+// relayFailureLifetime is how long the failure of a relay counts while no relay is in use.
+const relayFailureLifetime = 10 * time.Minute
 
 // carriage says whether the relay in use carries the second session. A relay's own path shows only that it forwards pings.
 //
@@ -63,7 +63,7 @@ func (p *peer) followRelay(i int) {
 // judgeRelay moves on to the next relay that answers if the one in use carries nothing. passed is the time since the last step.
 func (p *peer) judgeRelay(before choice, passed time.Duration, now time.Time) {
 	c := &p.carriage
-	isOutdated := p.choice.kind != relayed && now.Sub(p.choice.since) >= verdictLifetime
+	isOutdated := p.choice.kind != relayed && now.Sub(p.choice.since) >= relayFailureLifetime
 	if p.choice.kind == direct || isOutdated {
 		*c = carriage{}
 	}

@@ -2,7 +2,7 @@ package mesh
 
 import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
@@ -12,7 +12,7 @@ import (
 type ClientSessions struct{ Devices *wireguard.Target }
 
 // Describe adds the last handshakes to the pods.
-func (s ClientSessions) Describe(status *api.Status, snap rounds.Snapshot) {
+func (s ClientSessions) Describe(status *api.Status, snap round.Snapshot) {
 	keys := map[schema.Name]string{}
 	for _, p := range snap.Inputs.Revision.Config.PodsOn(snap.Inputs.Node) {
 		if p.IsClient() {

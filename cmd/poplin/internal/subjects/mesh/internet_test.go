@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -76,8 +76,8 @@ func newInternet(relays int) *internet {
 		host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10"), netip.MustParseAddr("2001:db8:1::10")}
 		host.Underlay.MTU = 1500
 
-		result := planner.Result{Result: compile.Result{MTU: 1440}, Host: host, View: view.View{Peers: w.relays}}
-		s.Prepare(planner.Inputs{Host: host, Revision: &revision.Revision{Config: c}}, result)
+		result := round.Result{Result: compile.Result{MTU: 1440}, Host: host, View: view.View{Peers: w.relays}}
+		s.Prepare(round.Inputs{Host: host, Revision: &revision.Revision{Config: c}}, result)
 		w.sites[i] = s
 	}
 	return w

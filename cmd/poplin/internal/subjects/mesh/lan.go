@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 )
 
 // searchEvery is the number of restarts after which one calls the whole LAN.
@@ -19,7 +19,7 @@ func allHosts(port uint16) netip.AddrPort {
 }
 
 // mayShareLAN reports whether this host is in a private network, and a peer is not known to have only public addresses.
-func mayShareLAN(result planner.Result, node string) bool {
+func mayShareLAN(result round.Result, node string) bool {
 	isPrivate := func(a netip.Addr) bool { return a.Is4() && a.IsPrivate() }
 	p := result.View.Peer(node)
 

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 )
 
 // settled returns a mesh that works, and its first site.
@@ -142,7 +142,7 @@ func TestPathOverIPv6GetsSmallerPackets(t *testing.T) {
 	home.unreachable[w.relays[0].Endpoints[0]] = true
 	w.run(time.Minute)
 
-	var in planner.Inputs
+	var in round.Inputs
 	if home.AddPaths(&in); len(in.PathMTUs) != 1 || in.PathMTUs["vps-0"] != 1408 {
 		t.Error(in.PathMTUs)
 	}

@@ -28,8 +28,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema/wake"
@@ -104,7 +104,7 @@ func New(devices *wireguard.Target, log *slog.Logger, kick func()) *Mesh {
 }
 
 // Prepare takes the peers from the documents of a round.
-func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
+func (m *Mesh) Prepare(in round.Inputs, result round.Result) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -389,8 +389,8 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 }
 
 // Components returns the parts that work beside the rounds.
-func (m *Mesh) Components(twins *Twins, clients ClientSessions) []rounds.Component {
-	return []rounds.Component{
+func (m *Mesh) Components(twins *Twins, clients ClientSessions) []contract.Component {
+	return []contract.Component{
 		{Run: m.Run, Prepare: m.Prepare, Problems: m.Problems, Describe: m.Describe},
 		{Run: twins.Run, Problems: twins.Problems},
 		{Describe: clients.Describe},

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -176,7 +176,7 @@ func (s sighting) hasSeveralPorts() bool {
 }
 
 // sight returns the place of a node. Only live relays are believed.
-func sight(c *schema.Config, result planner.Result, node string) sighting {
+func sight(c *schema.Config, result round.Result, node string) sighting {
 	var s sighting
 	if own := result.Host.Underlay.Addresses; node == result.Host.Node && len(own) > 0 {
 		s.own = netip.AddrPortFrom(own[0], c.Cluster.Overlay.Port)
@@ -211,7 +211,7 @@ func isForwarded(n *schema.Node) bool {
 }
 
 // endpointsOf returns the endpoints of a peer that this host can call, those of its preferred family first.
-func endpointsOf(c *schema.Cluster, result planner.Result, node string) []netip.AddrPort {
+func endpointsOf(c *schema.Cluster, result round.Result, node string) []netip.AddrPort {
 	p := result.View.Peer(node)
 	if p == nil {
 		return nil
@@ -245,7 +245,7 @@ func familiesOf(h compile.Host) []schema.Family {
 }
 
 // leavesHost reports whether an address can be an endpoint. One that leads into a tunnel would make packets circle.
-func leavesHost(c *schema.Cluster, result planner.Result, a netip.Addr) bool {
+func leavesHost(c *schema.Cluster, result round.Result, a netip.Addr) bool {
 	isOwn := slices.Contains(result.Host.Underlay.Addresses, a) ||
 		slices.ContainsFunc(result.Host.HostLinks, func(l object.HostLink) bool { return slices.Contains(l.Addresses, a) })
 	if isOwn || !a.IsGlobalUnicast() {

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
@@ -82,7 +82,7 @@ func TestOnlyUsableEndpointsOfRelaysCount(t *testing.T) {
 		PodCIDRs:     []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")},
 		ServiceCIDRs: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16")},
 	}}
-	var result planner.Result
+	var result round.Result
 	result.Host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
 
 	add := func(isRelay bool, state record.Liveness, address string) {
@@ -168,7 +168,7 @@ func TestNeighbourOfRelayIsAtItsRouter(t *testing.T) {
 	m := &Mesh{isRelay: true, isForwarded: isForwarded(relay), peers: map[string]*peer{"desk": p}, kick: func() {}}
 	m.publish(now)
 
-	var result planner.Result
+	var result round.Result
 	result.View.Peers = []record.Peer{{
 		Name: "nas", State: record.Alive, Info: record.Info{Seen: m.Seen()},
 		Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4500")},

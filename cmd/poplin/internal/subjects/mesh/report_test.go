@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
@@ -19,7 +19,7 @@ import (
 // observer is one node whose pings take time, and the history of its warnings.
 type observer struct {
 	*Mesh
-	snap     rounds.Snapshot
+	snap     round.Snapshot
 	now      time.Time
 	random   *rand.Rand
 	sessions map[string]wireguard.Session

@@ -3,13 +3,13 @@ package mesh
 import (
 	"cmp"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // AddPaths adds what the routes to the peers depend on. The measured MTUs must be there already.
-func (m *Mesh) AddPaths(in *planner.Inputs) {
+func (m *Mesh) AddPaths(in *round.Inputs) {
 	in.Relayed = m.Relayed()
 
 	m.mu.Lock()
@@ -27,7 +27,7 @@ func (m *Mesh) AddPaths(in *planner.Inputs) {
 	}
 }
 
-// Relayed returns planner.Inputs.Relayed. A peer without a path keeps its route.
+// Relayed returns round.Inputs.Relayed. A peer without a path keeps its route.
 func (m *Mesh) Relayed() map[string]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,7 +59,7 @@ func (m *Mesh) reroute(p *peer) {
 }
 
 // mtuOverIPv6 returns the largest packet that a tunnel over IPv6 carries without fragments, or 0 if those of pods all fit.
-func mtuOverIPv6(result planner.Result) int {
+func mtuOverIPv6(result round.Result) int {
 	mtu := result.Host.Underlay.MTU - compile.OuterHeaders(schema.BackendWireGuard, true)
 	if mtu <= 0 || mtu >= result.MTU {
 		return 0

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -31,7 +31,7 @@ type neighbour struct {
 //
 // The MAC address of its router identifies a LAN, whatever the public address is and whichever nodes are up. A LAN may have
 // several routers, so a node adds those of the peers that WireGuard has authenticated on the same link.
-func (m *Mesh) AddRouters(in *planner.Inputs, readGateway func(links []string) (_ net.HardwareAddr, isKnown bool)) {
+func (m *Mesh) AddRouters(in *round.Inputs, readGateway func(links []string) (_ net.HardwareAddr, isKnown bool)) {
 	links := poolLinks(in)
 	if len(links) == 0 || !in.Revision.Config.Roams(in.Node) {
 		return
@@ -48,7 +48,7 @@ func (m *Mesh) AddRouters(in *planner.Inputs, readGateway func(links []string) (
 }
 
 // poolLinks returns the links that have the network of a load-balancer pool.
-func poolLinks(in *planner.Inputs) []string {
+func poolLinks(in *round.Inputs) []string {
 	var out []string
 	for _, pool := range in.Revision.Config.Cluster.LoadBalancerCIDRs {
 		if link, onLink := in.LinkTo(pool.First); onLink && !slices.Contains(out, link) {
@@ -59,7 +59,7 @@ func poolLinks(in *planner.Inputs) []string {
 }
 
 // listRouters returns record.Info.Routers. found is the router of this host, or "" if that is unknown.
-func (m *Mesh) listRouters(in *planner.Inputs, found string) []string {
+func (m *Mesh) listRouters(in *round.Inputs, found string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -18,7 +18,7 @@ func TestRoutersOfTheLAN(t *testing.T) {
 
 	lan := netip.MustParsePrefix("192.168.1.0/24")
 	cluster := &schema.Cluster{LoadBalancerCIDRs: []schema.AddrRange{schema.RangeOf(lan)}}
-	in := &planner.Inputs{Revision: &revision.Revision{Config: &schema.Config{Cluster: cluster}}}
+	in := &round.Inputs{Revision: &revision.Revision{Config: &schema.Config{Cluster: cluster}}}
 	in.Underlay.OnLink = []netip.Prefix{lan}
 	m := &Mesh{peers: map[string]*peer{"peer": {}}}
 

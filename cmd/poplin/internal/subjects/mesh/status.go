@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -80,7 +79,7 @@ func advertiseMismatch(c *schema.Config, v view.View, n *schema.Node) string {
 }
 
 // Describe adds the paths to the peers.
-func (m *Mesh) Describe(s *api.Status, _ rounds.Snapshot) {
+func (m *Mesh) Describe(s *api.Status, _ round.Snapshot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -123,7 +122,7 @@ func (m *Mesh) Explain(trace *api.PacketExplanation) {
 }
 
 // Problems reports why paths are missing.
-func (m *Mesh) Problems(snap rounds.Snapshot) []record.Problem {
+func (m *Mesh) Problems(snap round.Snapshot) []record.Problem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -139,7 +138,7 @@ func (m *Mesh) Problems(snap rounds.Snapshot) []record.Problem {
 }
 
 // relayProblems reports the relays that this node does not reach directly, and so cannot use. That is critical if none is left.
-func (m *Mesh) relayProblems(snap rounds.Snapshot) []record.Problem {
+func (m *Mesh) relayProblems(snap round.Snapshot) []record.Problem {
 	var lost, cutOff []string
 	hasRelay := false
 	for name, p := range m.peers {
@@ -202,7 +201,7 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []record.Problem {
 }
 
 // relayRemedy says how to reach lost relays. A node cannot even call one with which it shares no family.
-func (m *Mesh) relayRemedy(snap rounds.Snapshot, lost []string) string {
+func (m *Mesh) relayRemedy(snap round.Snapshot, lost []string) string {
 	families := familiesOf(snap.Result.Host)
 	if len(families) == 0 {
 		return "connect this host to a network: it has no address"
@@ -218,7 +217,7 @@ func (m *Mesh) relayRemedy(snap rounds.Snapshot, lost []string) string {
 		}
 
 		// The relay's last record may have addresses that its document has given up.
-		listed := slices.Concat(planner.UnderlayAddresses(n), snap.Inputs.NodeNames[n.AdvertiseName], []netip.Addr{p.Endpoints[0].Addr()})
+		listed := slices.Concat(round.UnderlayAddresses(n), snap.Inputs.NodeNames[n.AdvertiseName], []netip.Addr{p.Endpoints[0].Addr()})
 		if !slices.ContainsFunc(listed, func(a netip.Addr) bool { return slices.Contains(families, schema.FamilyOf(a)) }) {
 			return fmt.Sprintf("this host can only use %s: give Node %s such an address, or add a relay that has both families",
 				families[0], name)

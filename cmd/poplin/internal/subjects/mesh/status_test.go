@@ -10,9 +10,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/schema"
@@ -29,7 +28,7 @@ func TestCauseOfLostRelay(t *testing.T) {
 		{"2001:db8::10", nil, "relay-unreachable", "use IPv4: give Node vps such an address"},
 		{"203.0.113.10", syscall.EPERM, "paths-untested", "CAP_NET_RAW"},
 	} {
-		var snap rounds.Snapshot
+		var snap round.Snapshot
 		cluster := &schema.Cluster{Overlay: schema.Overlay{Mesh: true, Port: 51820}}
 		snap.Inputs.Revision = &revision.Revision{Config: &schema.Config{Cluster: cluster}}
 		snap.Result.Host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
@@ -52,7 +51,7 @@ func relayedReason(m *Mesh) string {
 	m.peers["office"].choice.kind = relayed
 
 	status := api.Status{Peers: []api.Peer{{Name: "office"}}}
-	m.Describe(&status, rounds.Snapshot{})
+	m.Describe(&status, round.Snapshot{})
 	return status.Peers[0].Path.Reason
 }
 
@@ -90,7 +89,7 @@ func TestReasonNamesOutdatedAdvertise(t *testing.T) {
 				config.Node(node).Addresses = []netip.Addr{netip.MustParseAddr(c.address)}
 			}
 
-			var result planner.Result
+			var result round.Result
 			for i, address := range c.seen {
 				seen := map[string]netip.AddrPort{}
 				if address != "" {
@@ -99,7 +98,7 @@ func TestReasonNamesOutdatedAdvertise(t *testing.T) {
 				result.View.Peers = append(result.View.Peers, record.Peer{Name: fmt.Sprint("vps-", i), State: record.Alive, Info: record.Info{Seen: seen}})
 			}
 
-			in := planner.Inputs{Revision: &revision.Revision{Config: config}}
+			in := round.Inputs{Revision: &revision.Revision{Config: config}}
 			in.Node = "home"
 			m.Prepare(in, result)
 
@@ -140,7 +139,7 @@ func TestSitesWithoutSharedRelay(t *testing.T) {
 		relay := &schema.Node{Relay: true}
 		relay.Name.Name = "vps-1"
 
-		var snap rounds.Snapshot
+		var snap round.Snapshot
 		cluster := &schema.Cluster{Overlay: schema.Overlay{Mesh: true}}
 		snap.Inputs.Revision = &revision.Revision{Config: &schema.Config{Cluster: cluster, Nodes: []*schema.Node{relay}}}
 		snap.Result.View.Peers = []record.Peer{{Name: "office", State: state}}

@@ -8,8 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
@@ -28,7 +27,7 @@ const (
 type Twins struct {
 	// Solicit asks for an address on a link, and reports whether an answer is still missing.
 	Solicit   func(link string, a netip.Addr) (isMissing bool, _ error)
-	LastRound func() rounds.Snapshot
+	LastRound func() round.Snapshot
 
 	mu sync.Mutex
 	// misses counts the solicitations of each pair. It is 0 for a peer that has answered, which is not asked again.
@@ -45,7 +44,7 @@ type linkPair struct {
 }
 
 // PoolAddresses returns record.Info.PoolAddresses.
-func PoolAddresses(in planner.Inputs) []netip.Addr {
+func PoolAddresses(in round.Inputs) []netip.Addr {
 	var out []netip.Addr
 	for _, pool := range in.Revision.Config.Cluster.LoadBalancerCIDRs {
 		if _, own := poolAddress(in, pool); own.IsValid() && !slices.Contains(out, own.Addr()) {
@@ -57,7 +56,7 @@ func PoolAddresses(in planner.Inputs) []netip.Addr {
 
 // poolAddress returns the address and prefix length of this host in the network of a private pool.
 // It returns zero values if a router identifies the site, or the link is broken.
-func poolAddress(in planner.Inputs, pool schema.AddrRange) (link string, own netip.Prefix) {
+func poolAddress(in round.Inputs, pool schema.AddrRange) (link string, own netip.Prefix) {
 	l, isBroken := in.BrokenLinkTo(pool.First)
 	if isBroken || !slices.Contains(in.Routers, noRouter) || !schema.IsBehindNAT(pool.First) {
 		return "", netip.Prefix{}
@@ -72,7 +71,7 @@ func poolAddress(in planner.Inputs, pool schema.AddrRange) (link string, own net
 }
 
 // linkPairs returns the pairs of all pools that have an address without zones.
-func linkPairs(snap rounds.Snapshot) []linkPair {
+func linkPairs(snap round.Snapshot) []linkPair {
 	if snap.Inputs.Revision == nil || !snap.Inputs.Members.Joined {
 		return nil
 	}
@@ -96,7 +95,7 @@ func linkPairs(snap rounds.Snapshot) []linkPair {
 }
 
 // firstUnbound returns a load-balancer address of a pool that has no zones, or the zero value.
-func firstUnbound(snap rounds.Snapshot, pool schema.AddrRange) netip.Addr {
+func firstUnbound(snap round.Snapshot, pool schema.AddrRange) netip.Addr {
 	for _, b := range snap.Result.Outside.LoadBalancerAddresses {
 		if pool.Contains(b.Address) && snap.Inputs.Revision.Config.Cluster.ZonesOf(b.Address) == nil {
 			return b.Address
@@ -113,7 +112,7 @@ func (t *Twins) Run(ctx context.Context) error {
 	return nil
 }
 
-func (t *Twins) step(snap rounds.Snapshot) {
+func (t *Twins) step(snap round.Snapshot) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -141,7 +140,7 @@ func (t *Twins) step(snap rounds.Snapshot) {
 }
 
 // Problems reports each pool whose link lacks a peer, unless the routers of other nodes have already shown several sites.
-func (t *Twins) Problems(snap rounds.Snapshot) []record.Problem {
+func (t *Twins) Problems(snap round.Snapshot) []record.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -160,7 +159,7 @@ func (t *Twins) Problems(snap rounds.Snapshot) []record.Problem {
 	return out
 }
 
-func (p linkPair) problem(in planner.Inputs) record.Problem {
+func (p linkPair) problem(in round.Inputs) record.Problem {
 	evidence := fmt.Sprintf("its address %s does not answer on %s of %s", p.theirs, p.link, in.Node)
 	if p.own == p.theirs {
 		evidence = fmt.Sprintf("its address %s is also that of %s", p.theirs, in.Node)

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -16,7 +16,7 @@ import (
 )
 
 // routerless returns the round of a node that has an address in the network of a pool, and no default route there.
-func routerless(address string, isBound, noCarrier bool) rounds.Snapshot {
+func routerless(address string, isBound, noCarrier bool) round.Snapshot {
 	lan := netip.MustParsePrefix("10.7.0.0/24")
 	pool := schema.RangeOf(netip.MustParsePrefix("10.7.0.240/29"))
 	cluster := &schema.Cluster{LoadBalancerCIDRs: []schema.AddrRange{pool}}
@@ -24,7 +24,7 @@ func routerless(address string, isBound, noCarrier bool) rounds.Snapshot {
 		cluster.LoadBalancerZones = []schema.ZonedRange{{Range: pool, Zones: []string{"home"}}}
 	}
 
-	var snap rounds.Snapshot
+	var snap round.Snapshot
 	snap.Inputs.Revision = &revision.Revision{Config: &schema.Config{Cluster: cluster}}
 	snap.Inputs.Routers = []string{noRouter}
 	snap.Inputs.HostLinks = []object.HostLink{

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -189,7 +189,7 @@ type roundOwners struct {
 	index    map[netip.Addr]api.PacketEnd // computed when needed
 }
 
-func newRoundOwners(c *schema.Cluster, result planner.Result) *roundOwners {
+func newRoundOwners(c *schema.Cluster, result round.Result) *roundOwners {
 	return &roundOwners{
 		forwards: result.Outside.Forwards, since: time.Now(), view: result.View, underlay: result.Host.Underlay.Addresses,
 		dns: slices.Concat(c.DNS.Addresses, result.View.Self.FormerDNS),

@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
@@ -57,7 +56,7 @@ func NewDenials(kernel denialSource, log *slog.Logger) *Denials {
 }
 
 // Prepare notes the mode of a round, and who has which address in it.
-func (w *Denials) Prepare(in planner.Inputs, result planner.Result) {
+func (w *Denials) Prepare(in round.Inputs, result round.Result) {
 	cluster := in.Revision.Config.Cluster
 	if mode := in.Revision.Config.PolicyMode(); mode != w.currentMode() {
 		w.setMode(mode)
@@ -189,7 +188,7 @@ func (w *Denials) read(ctx context.Context, mode schema.PolicyMode) ([]api.Denia
 }
 
 // Describe adds the totals to a status.
-func (w *Denials) Describe(s *api.Status, _ rounds.Snapshot) {
+func (w *Denials) Describe(s *api.Status, _ round.Snapshot) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 

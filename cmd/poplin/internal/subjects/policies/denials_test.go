@@ -14,9 +14,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -87,10 +86,10 @@ func (b *denialBench) pass(d time.Duration) {
 
 // round starts a round in which a pod has the client's address, unless its name is "".
 func (b *denialBench) round(mode schema.PolicyMode, pod string) {
-	var in planner.Inputs
+	var in round.Inputs
 	in.Revision = &revision.Revision{Config: &schema.Config{Cluster: &schema.Cluster{NetworkPolicy: mode}}}
 
-	var result planner.Result
+	var result round.Result
 	if pod != "" {
 		result.View.Self.Pods = []record.Pod{{Namespace: "shop", Name: pod, Addresses: []netip.Addr{deniedClient}}}
 	}
@@ -113,7 +112,7 @@ func (b *denialBench) want(audited, dropped uint64, lines ...string) {
 	}
 
 	s := api.Status{Policies: &api.PolicySummary{}}
-	b.watcher.Describe(&s, rounds.Snapshot{})
+	b.watcher.Describe(&s, round.Snapshot{})
 	if !slices.Equal(got, lines) || s.Policies.Audited.Ingress != audited || s.Policies.Dropped.Ingress != dropped {
 		b.t.Errorf("%q %+v, want %q, %d audited and %d dropped", got, *s.Policies, lines, audited, dropped)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -82,7 +82,7 @@ func (s *streak) add(d api.Denial, pause time.Duration) {
 // Problems reports the pods that have been denied for spec.alerts.deniedFor. A problem ends after a
 // pause, and at once if the pod is gone or the policies allow its connections. A shorter streak is unsure,
 // because it may have begun before the daemon did.
-func (w *Denials) Problems(snap rounds.Snapshot) []record.Problem {
+func (w *Denials) Problems(snap round.Snapshot) []record.Problem {
 	c := snap.Inputs.Revision.Config
 	deniedFor := c.Cluster.Alerts.DeniedFor
 	if deniedFor == 0 || len(c.Policies) == 0 {

@@ -6,15 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 )
 
 // follow starts a round with surveyText after some edits. The denied client is a pod, unless its name is "".
-func (b *denialBench) follow(client string, edits ...string) (snap rounds.Snapshot) {
+func (b *denialBench) follow(client string, edits ...string) (snap round.Snapshot) {
 	snap.Inputs.Revision = &revision.Revision{Config: goldentest.Config(b.t, strings.NewReplacer(edits...).Replace(surveyText))}
 
 	pods := []record.Pod{{Namespace: "shop", Name: "db", Addresses: []netip.Addr{deniedClient.Next()}}}
@@ -29,7 +29,7 @@ func (b *denialBench) follow(client string, edits ...string) (snap rounds.Snapsh
 }
 
 // retry denies a connection every three minutes, and returns the number of problems before each next attempt.
-func (b *denialBench) retry(snap rounds.Snapshot, attempts int) (counts string) {
+func (b *denialBench) retry(snap round.Snapshot, attempts int) (counts string) {
 	for range attempts {
 		b.deny(5432)
 		b.pass(3 * time.Minute)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -48,7 +48,7 @@ type openConnections struct {
 
 // list returns the connections, those between pods first, and why some may be missing. Their
 // Directions are those that this node checks.
-func (o *openConnections) list(ctx context.Context, kernel connectionSource, snap rounds.Snapshot) ([]api.OpenConnection, []string) {
+func (o *openConnections) list(ctx context.Context, kernel connectionSource, snap round.Snapshot) ([]api.OpenConnection, []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -85,7 +85,7 @@ func (o *openConnections) list(ctx context.Context, kernel connectionSource, sna
 const dnsPort = 53
 
 // readFlows counts the open connections that this node would check.
-func readFlows(ctx context.Context, kernel connectionSource, snap rounds.Snapshot) (counts map[nft.Flow]int, incomplete []string) {
+func readFlows(ctx context.Context, kernel connectionSource, snap round.Snapshot) (counts map[nft.Flow]int, incomplete []string) {
 	ctx, cancel := context.WithTimeout(ctx, dumpTimeout)
 	defer cancel()
 
@@ -115,7 +115,7 @@ func readFlows(ctx context.Context, kernel connectionSource, snap rounds.Snapsho
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
 		incomplete = append(incomplete, fmt.Sprintf("only the open connections that could be read in %s were checked", dumpTimeout))
 	} else if err != nil {
-		incomplete = append(incomplete, "cannot read the open connections: "+rounds.FirstLines(err))
+		incomplete = append(incomplete, "cannot read the open connections: "+round.FirstLines(err))
 	}
 	if isFull {
 		incomplete = append(incomplete, fmt.Sprintf("the open connections have more than %d pairs of client and port", maxFlows))
@@ -143,7 +143,7 @@ func checksOf(f nft.Flow, subnets []netip.Prefix) (directions []string) {
 
 // untracked says which connections the kernel does not track. Without br_netfilter, Docker's bridge
 // passes frames between its containers unseen until policies are enforced.
-func untracked(snap rounds.Snapshot) []string {
+func untracked(snap round.Snapshot) []string {
 	c := snap.Inputs.Revision.Config
 	if snap.Result.Host.BridgeNetfilter || c.PolicyMode() == schema.PolicyEnforce && len(c.Policies) > 0 {
 		return nil

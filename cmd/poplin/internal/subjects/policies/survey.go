@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -36,7 +36,7 @@ const (
 type Survey struct {
 	Denials   *Denials
 	Kernel    connectionSource
-	LastRound func() rounds.Snapshot
+	LastRound func() round.Snapshot
 	Members   func() peerlist.Snapshot
 	// Absent is containers.Absences.Of.
 	Absent func(context.Context, *schema.Service) ([]api.AbsentContainer, error)

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
@@ -94,7 +94,7 @@ func newSurveyBench(t *testing.T) *surveyBench {
 	b.peers = []peerlist.Peer{{Peer: all[0]}, {Peer: all[1]}}
 	current := &revision.Revision{Config: goldentest.Config(t, surveyText), Digest: "1"}
 	for i, n := range all {
-		var snap rounds.Snapshot
+		var snap round.Snapshot
 		snap.Inputs.Node, snap.Inputs.Revision = n.Name, current
 		snap.Result.View.Self = view.Self{Name: n.Name, Subnets: n.Subnets, Pods: n.Pods}
 		snap.Result.View.Peers = slices.Delete(slices.Clone(all), i, i+1)
@@ -102,7 +102,7 @@ func newSurveyBench(t *testing.T) *surveyBench {
 		b.tables[n.Name] = &trackedFlows{}
 		b.nodes[n.Name] = &Survey{
 			Denials: NewDenials(nil, slog.New(slog.DiscardHandler)), Kernel: b.tables[n.Name], Ask: b.ask,
-			LastRound: func() rounds.Snapshot { return snap },
+			LastRound: func() round.Snapshot { return snap },
 			Members:   func() peerlist.Snapshot { return peerlist.Snapshot{Peers: b.peers} },
 		}
 	}

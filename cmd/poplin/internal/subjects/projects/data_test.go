@@ -11,7 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/places"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -26,8 +26,8 @@ func (n *testNode) has(use deploy.Use, hasData bool, phase deploy.Phase) {
 	n.receive(r)
 }
 
-func (n *testNode) round() {
-	var snap rounds.Snapshot
+func (n *testNode) lastRound() {
+	var snap round.Snapshot
 	snap.Inputs.Members = n.o.Members()
 	n.Finish(snap)
 }
@@ -66,10 +66,10 @@ func TestSearch(t *testing.T) {
 	type scene = func(a, b *testNode, c *schema.Config)
 
 	dies := func(a, b *testNode, _ *schema.Config) {
-		b.round()
+		b.lastRound()
 		a.member.State = record.Failed
 		b.restart()
-		b.round()
+		b.lastRound()
 	}
 	givesUp := func(list string) scene {
 		return func(a, b *testNode, c *schema.Config) { dies(a, b, c); leaveBehind(c, list) }
@@ -77,7 +77,7 @@ func TestSearch(t *testing.T) {
 	hasNotMoved := func(a, _ *testNode, _ *schema.Config) { a.has(deploy.InUse, false, deploy.OK) }
 	isOlder := func(a, _ *testNode, _ *schema.Config) { a.say(deploy.Moving, "v1", "") }
 	fallsSilent := func(_, b *testNode, _ *schema.Config) {
-		b.round()
+		b.lastRound()
 		b.o.Ask = func(context.Context, []string, json.RawMessage) map[string]json.RawMessage { return nil }
 	}
 	isRenamed := func(_, _ *testNode, c *schema.Config) {
@@ -152,13 +152,13 @@ func TestRebuiltHostWaitsForItsData(t *testing.T) {
 		a, b, config := newPairWithState(t)
 		place(config, "b")
 		b.has(deploy.InUse, true, deploy.OK)
-		a.round()
+		a.lastRound()
 
 		b.Projects = New(b.o)
 		if b.receive(deploy.Report{Identity: "second"}); hasWitnessNoticed {
-			a.round()
+			a.lastRound()
 			a.restart()
-			a.round()
+			a.lastRound()
 		}
 
 		if got := b.find(t); !strings.HasPrefix(got, "doubt: to bring the data, import a backup") {

@@ -3,13 +3,16 @@ package projects
 import (
 	"context"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -47,7 +50,7 @@ func (p *Projects) Draining() (pods []schema.Name) {
 
 	for _, c := range p.o.Containers() {
 		if c.Engine == schema.Docker && p.drains[c.ID] != nil {
-			pods = append(pods, c.Pod)
+			pods = append(pods, c.PodName())
 		}
 	}
 	return pods
@@ -56,7 +59,7 @@ func (p *Projects) Draining() (pods []schema.Name) {
 // setDrains replaces the containers that are drained. The caller holds p.mu.
 func (p *Projects) setDrains(ids []string) {
 	// A container whose drain ends may be the substitute that the others have lacked, as with start-first. So theirs begin again.
-	hasEnded := slices.ContainsFunc(p.applied.containers, func(c containers.Container) bool {
+	hasEnded := slices.ContainsFunc(p.applied.containers, func(c round.Container) bool {
 		return p.drains[c.ID] != nil && !slices.Contains(ids, c.ID)
 	})
 
@@ -88,20 +91,20 @@ func (p *Projects) advanceDrains(ctx context.Context) (pause time.Duration) {
 		return 0
 	}
 
-	isStale := slices.ContainsFunc(last.containers, func(c containers.Container) bool {
-		return (drains[c.ID] != nil) != slices.Contains(last.Inputs.Draining, c.Pod)
+	isStale := slices.ContainsFunc(last.containers, func(c round.Container) bool {
+		return (drains[c.ID] != nil) != slices.Contains(last.Inputs.Draining, c.PodName())
 	})
 
-	open := map[*drain]containers.Container{}
+	open := map[*drain]round.Container{}
 	var senders []string
 	for _, c := range last.containers {
 		switch d := drains[c.ID]; {
 		case d == nil || d.isDone.Load():
 		case time.Since(d.began) >= maxDrain:
-			p.o.Log.Info("the drain of a container has timed out", "container", c.Name, "unconfirmed", p.senders(d))
+			p.o.Log.Info("the drain of a container has timed out", "container", c.ContainerName, "unconfirmed", p.senders(d))
 			d.isDone.Store(true)
 		case isStale || !last.Inputs.Members.Joined:
-		case !last.hasSubstitute(c.Pod):
+		case !last.hasSubstitute(c.PodName()):
 			d.wasSkipped.Store(true)
 			d.isDone.Store(true)
 		default:
@@ -114,7 +117,7 @@ func (p *Projects) advanceDrains(ctx context.Context) (pause time.Duration) {
 	answers[p.o.Node] = new(p.answerDrains(p.o.Node))
 	for d, c := range open {
 		for node, a := range answers {
-			d.avoidedBy[node] = d.avoidedBy[node] || slices.Contains(a.Avoided, c.Pod)
+			d.avoidedBy[node] = d.avoidedBy[node] || slices.Contains(a.Avoided, c.PodName())
 		}
 
 		// The container must be idle twice, because a last connection may be on its way.
@@ -137,7 +140,7 @@ func (p *Projects) senders(d *drain) []string {
 }
 
 // hasSubstitute reports whether a Service sends the connections of a draining pod to another endpoint.
-func (r round) hasSubstitute(name schema.Name) bool {
+func (r lastRound) hasSubstitute(name schema.Name) bool {
 	pod, _ := findPod(r.Result.View.Self.Pods, name)
 	if !pod.Draining {
 		return false
@@ -186,4 +189,26 @@ func findPod(pods []record.Pod, name schema.Name) (_ record.Pod, found bool) {
 		return record.Pod{}, false
 	}
 	return pods[i], true
+}
+
+// isIdle reports whether a container is known to have no client on Poplin's network. A proxy closes its idle connections
+// to an endpoint that it avoids, so its open ones are requests.
+func (p *Projects) isIdle(c round.Container) bool {
+	table, err := containers.Sockets(c, p.o.Enter)
+	return err == nil && !hasClient(table, c.Addresses)
+}
+
+// hasClient reports whether another host is connected to a listener at one of some addresses.
+func hasClient(table []sockets.Socket, addresses []netip.Addr) bool {
+	listens := map[uint16]bool{}
+	for _, s := range table {
+		if s.State == sockets.Listen {
+			listens[s.Local.Port()] = true
+		}
+	}
+
+	return slices.ContainsFunc(table, func(s sockets.Socket) bool {
+		isOpen := s.State == sockets.Established || s.State == sockets.SynReceived || s.State == sockets.FinWait1
+		return isOpen && listens[s.Local.Port()] && slices.Contains(addresses, s.Local.Addr()) && s.Remote.Addr() != s.Local.Addr()
+	})
 }

@@ -2,8 +2,8 @@ package projects
 
 import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -12,7 +12,7 @@ import (
 
 // checkListeners marks the healthy pods of a turn as not ready that Services cannot reach.
 func (p *Projects) checkListeners(config *schema.Config, pods map[string]deploy.Pod) {
-	targetsOf := planner.TargetPorts(config, p.o.Node)
+	targetsOf := round.TargetPorts(config, p.o.Node)
 
 	for _, c := range p.containersInTurn(config) {
 		pod, found := pods[c.ID]
@@ -20,8 +20,8 @@ func (p *Projects) checkListeners(config *schema.Config, pods map[string]deploy.
 			continue
 		}
 
-		if sockets, err := c.Sockets(p.o.Enter); err == nil { // otherwise the health check decides
-			pod.NotReady = c.ListenerFault(sockets, targetsOf(c.Input().Pod))
+		if sockets, err := containers.Sockets(c, p.o.Enter); err == nil { // otherwise the health check decides
+			pod.NotReady = containers.ListenerFault(c, sockets, targetsOf(c.Pod))
 			pods[c.ID] = pod
 		}
 	}
@@ -29,7 +29,7 @@ func (p *Projects) checkListeners(config *schema.Config, pods map[string]deploy.
 
 // containersInTurn returns the deployer's containers of the projects that have their turn.
 // It includes those whose current version has failed. If that lacks a listener, it would otherwise seem to recover.
-func (p *Projects) containersInTurn(config *schema.Config) (found []containers.Container) {
+func (p *Projects) containersInTurn(config *schema.Config) (found []round.Container) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -39,10 +39,10 @@ func withHealthyPod(targets ...uint16) *testNode {
 
 	a.o.Enter = func(_ string, fn func() error) error { return fn() }
 	a.applied.Result.View.Self.Pods = []record.Pod{{Namespace: shop.Namespace, Name: shop.Name, Ready: true}}
-	a.applied.containers = []containers.Container{{
-		Engine: schema.Docker, ID: "web", Pod: shop, Health: "healthy", Addresses: []netip.Addr{netip.MustParseAddr(podAddress)},
+	a.applied.containers = []round.Container{{ID: "web", Health: "healthy", Pod: record.Pod{
+		Namespace: shop.Namespace, Name: shop.Name, Engine: schema.Docker, Addresses: []netip.Addr{netip.MustParseAddr(podAddress)},
 		Labels: map[string]string{projectLabel: selector[projectLabel], deploy.DigestLabel: "v1"},
-	}}
+	}}}
 	return a
 }
 

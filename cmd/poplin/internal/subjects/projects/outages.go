@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -54,7 +54,7 @@ func pauseHashOf(service schema.Name) record.ServiceHash {
 }
 
 // notePods remembers the pods of a project, because they are gone when their Services are down.
-func (p *project) notePods(document *schema.Project, last round) {
+func (p *project) notePods(document *schema.Project, last lastRound) {
 	if p.pods == nil {
 		p.pods = map[string]*schema.Pod{}
 	}
@@ -62,7 +62,7 @@ func (p *project) notePods(document *schema.Project, last round) {
 	name := document.NameOnHost()
 	for _, c := range last.containers {
 		if c.Labels[projectLabel] == name {
-			p.pods[c.Labels[serviceLabel]] = &schema.Pod{Meta: schema.Meta{Name: c.Pod, Labels: c.Labels}, NodeName: last.Inputs.Node}
+			p.pods[c.Labels[serviceLabel]] = &schema.Pod{Meta: schema.Meta{Name: c.PodName(), Labels: c.Labels}, NodeName: last.Inputs.Node}
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (p *project) serves(s *schema.Service) bool {
 }
 
 // services returns the Services that select a pod that the project has had.
-func (p *project) services(last round) (names []schema.Name) {
+func (p *project) services(last lastRound) (names []schema.Name) {
 	for _, s := range last.Result.Services {
 		if len(s.Document.Selector) > 0 && p.serves(s.Document) {
 			names = append(names, s.Document.Meta.Name)
@@ -112,7 +112,7 @@ func (p *Projects) renewExcuses(own *project, document *schema.Project) {
 		}
 
 		e, exists := p.excuses[hashOf(name)]
-		isDown := rounds.IsDown(p.applied.Snapshot, s) || rounds.IsUnsteady(p.applied.Snapshot, name)
+		isDown := round.IsDown(p.applied.Snapshot, s) || round.IsUnsteady(p.applied.Snapshot, name)
 		isNew := !isDown && !hasReady(s)
 
 		// A failure covers only the outage that its turn has begun. If the old container has stayed and dies later, that is news.
@@ -167,7 +167,7 @@ func (p *Projects) expireExcuses(context.Context) (pause time.Duration) {
 }
 
 // Excuse marks the problems of Services and routes as unsure that a deployment on a live host explains.
-func (p *Projects) Excuse(problems []record.Problem, snap rounds.Snapshot) {
+func (p *Projects) Excuse(problems []record.Problem, snap round.Snapshot) {
 	p.mu.Lock()
 	excused := p.excused()
 	p.mu.Unlock()
@@ -192,7 +192,7 @@ func (p *Projects) Excuse(problems []record.Problem, snap rounds.Snapshot) {
 }
 
 // excusedSubjects returns the excused Services, and the documents of routes that lack no other Service.
-func excusedSubjects(excused []record.ServiceHash, hash func(schema.Name) record.ServiceHash, snap rounds.Snapshot) map[string]bool {
+func excusedSubjects(excused []record.ServiceHash, hash func(schema.Name) record.ServiceHash, snap round.Snapshot) map[string]bool {
 	subjects := map[string]bool{}
 	for _, s := range snap.Result.Services {
 		if name := s.Document.Meta.Name; slices.Contains(excused, hash(name)) {
@@ -204,7 +204,7 @@ func excusedSubjects(excused []record.ServiceHash, hash func(schema.Name) record
 	for _, route := range snap.Inputs.Revision.Config.Routes {
 		subject := "route " + route.Document.String()
 
-		switch s, port := snap.Result.Backend(route.Backend); {
+		switch s, port := services.FindBackend(snap.Result.Services, route.Backend); {
 		case route.Options.Location != nil || route.Backend.ExternalName != "":
 		case port != nil && slices.Contains(excused, hash(route.Backend.Service)):
 			subjects[subject] = !hasOtherFault[route.Document]

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -43,7 +43,7 @@ func simulateOutage(t *testing.T, name string, test func(outageTest)) {
 
 func (o outageTest) start() {
 	labels := map[string]string{"app": shop.Name, projectLabel: o.a.o.Confirmed().Config.Projects[0].NameOnHost(), serviceLabel: "web"}
-	o.a.applied.containers = []containers.Container{{Pod: shop, Labels: labels}}
+	o.a.applied.containers = []round.Container{{Pod: record.Pod{Namespace: shop.Namespace, Name: shop.Name, Labels: labels}}}
 	o.a.applied.Result.Services[0].Frontends = []services.Frontend{{Ready: 1, Total: 1}}
 	o.report(deploy.OK, time.Minute)
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -50,7 +50,7 @@ func (p *project) noteErrors(s deploy.Status) {
 }
 
 // Problems reports what keeps projects from running as the documents say.
-func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
+func (p *Projects) Problems(snap round.Snapshot) []record.Problem {
 	config := p.o.Confirmed().Config
 	out := externalHosts(config, snap.Inputs.Members)
 

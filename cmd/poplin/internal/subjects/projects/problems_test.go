@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 )
 
 func TestReadableDirectoriesAreReported(t *testing.T) {
@@ -13,7 +13,7 @@ func TestReadableDirectoriesAreReported(t *testing.T) {
 	running := []deploy.Status{{Name: shop, Phase: deploy.OK, Digest: "1"}}
 	expect := func(when string) {
 		t.Helper()
-		got := a.Problems(rounds.Snapshot{})
+		got := a.Problems(round.Snapshot{})
 		if len(got) != 1 || got[0].Code != "projects-readable" || !strings.Contains(got[0].What, "blog, shop") ||
 			!strings.Contains(got[0].Remedy, "`chgrp poplin-read /srv/poplin && chmod 750 /srv/poplin`") {
 			t.Errorf("%s: %+v", when, got)

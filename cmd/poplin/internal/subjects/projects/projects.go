@@ -1,11 +1,12 @@
 // Package projects is the daemon's side of poplin-deploy: the daemon decides when, and the program does the work.
 //
+//	subject.go              all that the daemon knows of this package
 //	socket.go               the reports of the program, and its feed
 //	rule.go, turns.go       which host may deploy a project now
 //	moves.go                when a former host may remove a project
 //	data.go, memory.go      whether a new host would start without data, also if the former one has died
 //	copies.go               what commands have stopped or imported, and how to go on
-//	drain.go, tcp.go        when a container may stop
+//	drain.go                when a container may stop
 //	listeners.go            whether Services can reach a new container
 //	outages.go              which alerts a deployment explains
 //	questions.go            what nodes ask each other
@@ -20,11 +21,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -55,7 +54,7 @@ type Options struct {
 	Announce  func(record.Deployer)
 
 	// Containers returns those of the current round, and Enter runs a function in the network namespace of one.
-	Containers func() []containers.Container
+	Containers func() []round.Container
 	Enter      func(netns string, fn func() error) error
 	// Probed has the last results of the probes. A new reason for the same result causes no round.
 	Probed func() map[schema.Name]view.Readiness
@@ -84,14 +83,14 @@ type Projects struct {
 	placements map[schema.Name]*placement
 	memory     memory
 	// prepared are the containers of the round that runs.
-	prepared []containers.Container
-	applied  round
+	prepared []round.Container
+	applied  lastRound
 }
 
-// round is a round that has ended. Its Inputs have no Revision before the first.
-type round struct {
-	rounds.Snapshot
-	containers []containers.Container
+// lastRound is a round that has ended. Its Inputs have no Revision before the first.
+type lastRound struct {
+	round.Snapshot
+	containers []round.Container
 }
 
 // deployer is what the daemon knows of the poplin-deploy on its host.
@@ -154,7 +153,7 @@ func (p *Projects) Restore(published record.Deployer) {
 }
 
 // Prepare notes which containers the pods of a round stand for. A new container often has the name of its predecessor.
-func (p *Projects) Prepare(planner.Inputs, planner.Result) {
+func (p *Projects) Prepare(round.Inputs, round.Result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -162,17 +161,17 @@ func (p *Projects) Prepare(planner.Inputs, planner.Result) {
 }
 
 // Finish takes the outcome of a round.
-func (p *Projects) Finish(snap rounds.Snapshot) {
+func (p *Projects) Finish(snap round.Snapshot) {
 	config := p.o.Confirmed().Config
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.applied = round{snap, p.prepared}
+	p.applied = lastRound{snap, p.prepared}
 	p.remember(config, snap.Inputs.Members.Peers)
 }
 
-func (p *Projects) lastRound() round {
+func (p *Projects) lastRound() lastRound {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -202,17 +201,4 @@ func repeat(ctx context.Context, work chan struct{}, step func(context.Context) 
 			pause = step(ctx)
 		}
 	}
-}
-
-// Cleanup removes the socket that a daemon has left behind.
-func Cleanup(runDir string) error { return companion.Remove(runDir, deploy.Program) }
-
-// Components returns the parts that work beside the rounds.
-func (p *Projects) Components() []rounds.Component {
-	list := func(ctx context.Context, _ rounds.Snapshot) any { return p.List(ctx) }
-
-	return []rounds.Component{{
-		Run: p.Run, Prepare: p.Prepare, Finish: p.Finish, Problems: p.Problems, Describe: p.Describe,
-		Answer: p.Answer, Reports: map[string]rounds.Report{"projects": list},
-	}}
 }

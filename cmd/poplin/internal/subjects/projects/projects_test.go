@@ -17,14 +17,13 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -55,7 +54,7 @@ func newPair() (a, b *testNode, config *schema.Config) {
 			Ask: func(_ context.Context, _ []string, q json.RawMessage) map[string]json.RawMessage {
 				return map[string]json.RawMessage{peer.member.Name: peer.Answer(context.Background(), q)}
 			},
-			Containers: func() []containers.Container { return n.applied.containers },
+			Containers: func() []round.Container { return n.applied.containers },
 			Enter:      func(string, func() error) error { return nil },
 			Probed:     func() map[schema.Name]view.Readiness { return nil },
 			ProxyView:  func() view.View { return n.proxies },
@@ -83,7 +82,7 @@ func (n *testNode) turns(t *testing.T) int {
 }
 
 func (n *testNode) codes() (codes []record.ProblemCode) {
-	var snap rounds.Snapshot
+	var snap round.Snapshot
 	snap.Inputs.Members = n.o.Members()
 	for _, p := range n.Problems(snap) {
 		codes = append(codes, p.Code)
@@ -265,7 +264,7 @@ func drainedPair() (a, b *testNode) {
 	b.proxies.Peers = []record.Peer{{Name: "a", Pods: pods}}
 	b.applied.Result.View = b.proxies
 
-	a.applied.containers = []containers.Container{{Engine: schema.Docker, ID: "old", Pod: shop}}
+	a.applied.containers = []round.Container{{ID: "old", Pod: record.Pod{Namespace: shop.Namespace, Name: shop.Name, Engine: schema.Docker}}}
 	a.applied.Inputs.Draining = []schema.Name{shop}
 	a.applied.Inputs.Members.Joined = true
 	a.applied.Result.Services = []*services.Service{{
@@ -285,7 +284,7 @@ func TestDrain(t *testing.T) {
 		"no round yet":         {func(a, _ *testNode) { a.applied.Inputs.Draining = nil }, maxDrain},
 		"own proxy lags":       {func(a, _ *testNode) { a.proxies = view.View{} }, maxDrain},
 		"peer's proxy lags":    {func(_, b *testNode) { b.proxies = view.View{} }, maxDrain},
-		"peer's kernel lags":   {func(_, b *testNode) { b.applied = round{} }, maxDrain},
+		"peer's kernel lags":   {func(_, b *testNode) { b.applied = lastRound{} }, maxDrain},
 		"dead peer":            {func(_, b *testNode) { b.member.State = record.Failed }, busyInterval},
 		"unknown clients": {func(a, _ *testNode) {
 			a.o.Enter = func(string, func() error) error { return errors.ErrUnsupported }
@@ -324,10 +323,10 @@ func TestDrainBeginsAgainWithASubstitute(t *testing.T) {
 		return a.feed().Pods["old"].Drained
 	}
 
-	successor := containers.Container{Engine: schema.Docker, ID: "new", Pod: schema.Name{Name: "new"}}
+	successor := round.Container{ID: "new", Pod: record.Pod{Name: "new", Engine: schema.Docker}}
 	a.applied.containers = append(a.applied.containers, successor)
 	admitted := a.applied
-	a.applied.Inputs.Draining = []schema.Name{shop, successor.Pod}
+	a.applied.Inputs.Draining = []schema.Name{shop, successor.PodName()}
 	a.applied.Result.Services = nil
 
 	if !mayStop("old", "new") {

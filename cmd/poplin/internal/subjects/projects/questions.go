@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )

@@ -136,8 +136,8 @@ func (p *Projects) feed() deploy.Feed {
 	}
 	for _, c := range p.applied.containers {
 		if c.Engine == schema.Docker {
-			d := p.drains[c.ID]
-			f.Pods[c.ID] = deploy.Pod{NotReady: p.applied.notReady(c.Pod, probed[c.Pod].Reason), Drained: d != nil && d.isDone.Load()}
+			d, name := p.drains[c.ID], c.PodName()
+			f.Pods[c.ID] = deploy.Pod{NotReady: p.applied.notReady(name, probed[name].Reason), Drained: d != nil && d.isDone.Load()}
 		}
 	}
 	p.mu.Unlock()
@@ -147,7 +147,7 @@ func (p *Projects) feed() deploy.Feed {
 }
 
 // notReady returns why Services cannot use a pod of this node, or "".
-func (r round) notReady(name schema.Name, probeFailure string) string {
+func (r lastRound) notReady(name schema.Name, probeFailure string) string {
 	switch pod, found := findPod(r.Result.View.Self.Pods, name); {
 	case !found:
 		return "it has not become a pod; `poplin status` says why"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -133,7 +133,7 @@ func (d *deployer) obstacleOf(s deploy.Status) string {
 }
 
 // Describe adds the numbers of projects to the status, if there are any.
-func (p *Projects) Describe(s *api.Status, _ rounds.Snapshot) {
+func (p *Projects) Describe(s *api.Status, _ round.Snapshot) {
 	config := p.o.Confirmed().Config
 	own := p.answerStatus(p.o.Node)
 	for _, d := range p.selected(config) {

@@ -14,8 +14,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -29,7 +28,7 @@ const maxLists = 4
 
 // Source is what a daemon knows about the cluster.
 type Source struct {
-	LastRound func() rounds.Snapshot
+	LastRound func() round.Snapshot
 	Pods      func(api.ListQuery) (api.Pods, error)
 	Started   time.Time
 	// Address is as in Options.
@@ -40,7 +39,7 @@ type Source struct {
 func NewDiscovery(s Source) http.Handler {
 	mux := http.NewServeMux()
 	slots := make(chan struct{}, maxLists)
-	handle := func(path string, list func(rounds.Snapshot, query) ([]group, error), parameters ...string) {
+	handle := func(path string, list func(round.Snapshot, query) ([]group, error), parameters ...string) {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
 			select {
 			case slots <- struct{}{}:
@@ -73,7 +72,7 @@ func NewDiscovery(s Source) http.Handler {
 }
 
 // checkInformed returns an error while the daemon does not know the rest of the cluster.
-func (s Source) checkInformed(snap rounds.Snapshot) error {
+func (s Source) checkInformed(snap round.Snapshot) error {
 	in := snap.Inputs
 	if in.Revision == nil {
 		return errors.New("this node is not configured yet")
@@ -84,7 +83,7 @@ func (s Source) checkInformed(snap rounds.Snapshot) error {
 
 	isSilent := false
 	for _, peer := range snap.Result.View.Peers {
-		if planner.IsExternal(in.Revision.Config, peer.Name) {
+		if round.IsExternal(in.Revision.Config, peer.Name) {
 			continue
 		}
 		if member := in.Members.Peer(peer.Name); member != nil && (member.State == record.Alive || !member.LastSeen.IsZero()) {

@@ -13,10 +13,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/listing"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -80,25 +79,25 @@ func members() peerlist.Snapshot {
 	}}
 }
 
-// round returns a round of the node a. metrics is a field of the Cluster's spec, or "".
-func round(t *testing.T, metrics string, members peerlist.Snapshot) rounds.Snapshot {
+// lastRound returns a round of the node a. metrics is a field of the Cluster's spec, or "".
+func lastRound(t *testing.T, metrics string, members peerlist.Snapshot) round.Snapshot {
 	c, diagnostics := parser.New().Parse([]schema.File{{Path: "a.yaml", Content: []byte(strings.Replace(documents, "METRICS", metrics, 1))}})
 	if c == nil {
 		t.Fatal(diagnostics)
 	}
 
-	in := planner.Inputs{
+	in := round.Inputs{
 		Host:   compile.Host{Node: "a", Underlay: compile.Underlay{Link: "eth0", MTU: 1500, Addresses: addresses("192.0.2.1")}},
-		Gossip: true, Members: members, Containers: []planner.Container{{Pod: container("web-a", "9101", "10.244.1.9")}},
+		Gossip: true, Members: members, Containers: []round.Container{{Pod: container("web-a", "9101", "10.244.1.9")}},
 	}
 	in.Revision = &revision.Revision{Config: c}
-	in.Revision = new(planner.RuntimePods).AddTo(in.Revision, in)
-	return rounds.Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
+	in.Revision = new(round.RuntimePods).AddTo(in.Revision, in)
+	return round.Snapshot{Inputs: in, Result: round.Compute(in, compile.New())}
 }
 
-func sourceOf(snap rounds.Snapshot) Source {
+func sourceOf(snap round.Snapshot) Source {
 	return Source{
-		LastRound: func() rounds.Snapshot { return snap }, Started: time.Now(),
+		LastRound: func() round.Snapshot { return snap }, Started: time.Now(),
 		Pods: func(q api.ListQuery) (api.Pods, error) { return listing.Pods(snap, nil, q) },
 	}
 }
@@ -128,7 +127,7 @@ func summarize(t *testing.T, w *httptest.ResponseRecorder) string {
 
 func TestTargets(t *testing.T) {
 	const web = "web-a=10.244.1.9:9101 web-b=10.244.2.9:9100 web-c=10.244.3.9:9100"
-	source := sourceOf(round(t, "metrics: {port: 8287}", members()))
+	source := sourceOf(lastRound(t, "metrics: {port: 8287}", members()))
 
 	for path, want := range map[string]string{
 		"pods":                                     web + " shop/db=10.244.2.2:9187",
@@ -169,7 +168,7 @@ func TestTargets(t *testing.T) {
 }
 
 func TestLabels(t *testing.T) {
-	source := sourceOf(round(t, "metrics: {port: 8287}", members()))
+	source := sourceOf(lastRound(t, "metrics: {port: 8287}", members()))
 	for path, want := range map[string]map[string]string{
 		"pods?service=web&node=c": {
 			"instance": "default/web-c", "namespace": "default", "pod": "web-c", "container": "web", "node": "c", "service": "web",
@@ -189,7 +188,7 @@ func TestLabels(t *testing.T) {
 }
 
 func TestOwnFlag(t *testing.T) {
-	source := sourceOf(round(t, "metrics: {port: 8287}", members()))
+	source := sourceOf(lastRound(t, "metrics: {port: 8287}", members()))
 	for flag, want := range map[string]string{
 		":9000": "a=192.0.2.1:9000 b=", "[::]:9000": "a=192.0.2.1:9000 b=", "192.0.2.1:9000": "a=192.0.2.1:9000 b=",
 		"127.0.0.1:9000": "b=", "localhost:9000": "b=", Off: "b=",
@@ -200,13 +199,14 @@ func TestOwnFlag(t *testing.T) {
 		}
 	}
 
-	if got := summarize(t, ask(sourceOf(round(t, "", members())), "nodes")); !strings.HasPrefix(got, "400 the Cluster has no spec.metrics") {
+	if got := summarize(t, ask(sourceOf(lastRound(t, "", members())), "nodes")); !strings.HasPrefix(got,
+		"400 the Cluster has no spec.metrics") {
 		t.Errorf("without a port: got %s", got)
 	}
 }
 
 func TestNoListBeforeTheClusterIsKnown(t *testing.T) {
-	alone := sourceOf(round(t, "", peerlist.Snapshot{Joined: true}))
+	alone := sourceOf(lastRound(t, "", peerlist.Snapshot{Joined: true}))
 	aloneForLong := alone
 	aloneForLong.Started = time.Now().Add(-patience)
 	lostPeer := peerlist.Peer{Peer: record.Peer{Name: "b", State: record.Failed}, LastSeen: time.Now()}
@@ -215,11 +215,11 @@ func TestNoListBeforeTheClusterIsKnown(t *testing.T) {
 		source Source
 		want   string
 	}{
-		{sourceOf(rounds.Snapshot{}), "503 this node is not configured yet"},
-		{sourceOf(round(t, "", peerlist.Snapshot{})), "503 this node has not joined gossip yet"},
+		{sourceOf(round.Snapshot{}), "503 this node is not configured yet"},
+		{sourceOf(lastRound(t, "", peerlist.Snapshot{})), "503 this node has not joined gossip yet"},
 		{alone, "503 this node has not heard from another node yet"},
 		{aloneForLong, "web-a=10.244.1.9:9101"},
-		{sourceOf(round(t, "", peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{lostPeer}})), "web-a=10.244.1.9:9101"},
+		{sourceOf(lastRound(t, "", peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{lostPeer}})), "web-a=10.244.1.9:9101"},
 	} {
 		if got := summarize(t, ask(c.source, "pods")); got != c.want {
 			t.Errorf("got %s, want %s", got, c.want)

@@ -16,8 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -60,7 +59,7 @@ func NewPort(o Options) *Port {
 }
 
 // Prepare takes the port and its clients from a round.
-func (p *Port) Prepare(in planner.Inputs, result planner.Result) {
+func (p *Port) Prepare(in round.Inputs, result round.Result) {
 	cluster := in.Revision.Config.Cluster
 	next := &clusterPort{port: cluster.Metrics.Port}
 	if next.port != 0 {
@@ -84,7 +83,7 @@ func (p *Port) Prepare(in planner.Inputs, result planner.Result) {
 
 // addressesOf returns the addresses of a node's host. A peer of a mesh has none until it has a subnet, because a stranger at
 // this site may have that of its underlay.
-func addressesOf(in planner.Inputs, node record.Peer) []netip.Addr {
+func addressesOf(in round.Inputs, node record.Peer) []netip.Addr {
 	if node.Name != in.Node && in.Revision.Config.Roams(node.Name) {
 		return node.Inner
 	}
@@ -92,7 +91,7 @@ func addressesOf(in planner.Inputs, node record.Peer) []netip.Addr {
 }
 
 // Problems reports a port that cannot be opened.
-func (p *Port) Problems(rounds.Snapshot) []record.Problem {
+func (p *Port) Problems(round.Snapshot) []record.Problem {
 	if problem := p.problem.Load(); problem != nil {
 		return []record.Problem{*problem}
 	}

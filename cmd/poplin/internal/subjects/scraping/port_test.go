@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 )
 
 func newPort(flag string) *Port {
@@ -19,7 +19,7 @@ func newPort(flag string) *Port {
 }
 
 func follow(t *testing.T, p *Port, metrics string) {
-	snap := round(t, metrics, members())
+	snap := lastRound(t, metrics, members())
 	p.Prepare(snap.Inputs, snap.Result)
 }
 
@@ -82,15 +82,15 @@ func TestPortInUse(t *testing.T) {
 	t.Cleanup(func() { <-ended })
 
 	await := func(count int) {
-		for deadline := time.Now().Add(30 * time.Second); len(p.Problems(rounds.Snapshot{})) != count; time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(30 * time.Second); len(p.Problems(round.Snapshot{})) != count; time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("got the problems %v, want %d", p.Problems(rounds.Snapshot{}), count)
+				t.Fatalf("got the problems %v, want %d", p.Problems(round.Snapshot{}), count)
 			}
 		}
 	}
 
 	await(1)
-	if got := p.Problems(rounds.Snapshot{})[0]; got.Code != "metrics-not-listening" || got.WithSeverity().Critical || got.Remedy == "" {
+	if got := p.Problems(round.Snapshot{})[0]; got.Code != "metrics-not-listening" || got.WithSeverity().Critical || got.Remedy == "" {
 		t.Errorf("got %+v", got)
 	}
 	follow(t, p, "")

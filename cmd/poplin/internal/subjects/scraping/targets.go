@@ -12,9 +12,8 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/listing"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -36,7 +35,7 @@ type group struct {
 
 // podTargets lists pods and containers. It includes those that are not ready and
 // those of failed nodes: Prometheus should report them as down.
-func (s Source) podTargets(snap rounds.Snapshot, q query) ([]group, error) {
+func (s Source) podTargets(snap round.Snapshot, q query) ([]group, error) {
 	config := snap.Inputs.Revision.Config
 	service, err := findService(config, q.service)
 	if err != nil {
@@ -147,7 +146,7 @@ func podLabels(p api.ClusterPod, service string) map[string]string {
 
 // nodeTargets lists the nodes that run a daemon, also those that have failed. They
 // get no label "node": in Poplin's own metrics, it names a peer.
-func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
+func (s Source) nodeTargets(snap round.Snapshot, q query) ([]group, error) {
 	selector, err := listing.ParseSelector(q.Selector)
 	if err != nil {
 		return nil, err
@@ -161,7 +160,7 @@ func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
 		return nil, &api.QueryError{Message: "the Cluster has no spec.metrics.port: set it, or add the parameter port"}
 	}
 
-	underlay := planner.PublishedAddresses(config, in.Node, in.Underlay.Addresses)
+	underlay := round.PublishedAddresses(config, in.Node, in.Underlay.Addresses)
 	self := record.Peer{Name: in.Node, State: record.Alive, Info: record.Info{Underlay: underlay, MetricsPort: Published(s.Address, underlay)}}
 	nodes := append(slices.Clone(snap.Result.View.Peers), self)
 	slices.SortFunc(nodes, func(a, b record.Peer) int { return strings.Compare(a.Name, b.Name) })
@@ -174,7 +173,7 @@ func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
 		}
 
 		address, port := q.choose(addressesOf(in, n)), cmp.Or(int(q.port.Number), n.MetricsPort, int(config.Cluster.Metrics.Port))
-		if !address.IsValid() || port < 0 || port > math.MaxUint16 || planner.IsExternal(config, n.Name) || !matches(selector, labels) {
+		if !address.IsValid() || port < 0 || port > math.MaxUint16 || round.IsExternal(config, n.Name) || !matches(selector, labels) {
 			continue
 		}
 

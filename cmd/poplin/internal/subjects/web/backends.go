@@ -10,7 +10,7 @@ import (
 )
 
 // addBackend adds a backend to the table of a proxy with some addresses.
-func (r round) addBackend(t *ingress.Table, key string, b schema.RouteBackend, client []netip.Addr) {
+func (r lastRound) addBackend(t *ingress.Table, key string, b schema.RouteBackend, client []netip.Addr) {
 	switch _, isKnown := t.Backends[key]; {
 	case isKnown || b.Service.Name == "":
 	case b.ExternalName != "":
@@ -21,15 +21,15 @@ func (r round) addBackend(t *ingress.Table, key string, b schema.RouteBackend, c
 }
 
 // lacksEndpoints reports whether a backend is a Service of the cluster without a ready endpoint for this node.
-func (r round) lacksEndpoints(b schema.RouteBackend) bool {
+func (r lastRound) lacksEndpoints(b schema.RouteBackend) bool {
 	return b.Service.Name != "" && b.ExternalName == "" && len(r.endpoints(b, nil)) == 0
 }
 
 // endpoints returns the endpoints to which a client with some addresses sends the requests for a backend. They are those
 // that the cluster IP has on this node, in the first family of the Service that has any and that the client can reach.
 // Without addresses, all families count.
-func (r round) endpoints(b schema.RouteBackend, client []netip.Addr) []ingress.Endpoint {
-	service, port := r.result.Backend(b)
+func (r lastRound) endpoints(b schema.RouteBackend, client []netip.Addr) []ingress.Endpoint {
+	service, port := services.FindBackend(r.result.Services, b)
 	if port == nil {
 		return nil
 	}

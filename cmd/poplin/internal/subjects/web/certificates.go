@@ -14,7 +14,7 @@ import (
 )
 
 // addCertificates tells a proxy which certificates it needs, and where it orders them.
-func (r round) addCertificates(t *ingress.Table, class *schema.IngressClass) {
+func (r lastRound) addCertificates(t *ingress.Table, class *schema.IngressClass) {
 	c := r.config()
 	for _, certificate := range certificatesOf(c, class) {
 		t.Certificates = append(t.Certificates, ingress.Certificate{
@@ -43,7 +43,7 @@ func (p *Proxies) RetryCertificates(names []string) error {
 	if p.local == nil {
 		return errors.New("the node has not joined the cluster yet: try again in a few seconds")
 	}
-	c := p.round.config()
+	c := p.lastRound.config()
 	wanted, err := orderedCertificates(c, names)
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func (p *Proxies) RetryCertificates(names []string) error {
 
 	retries := map[string]time.Time{}
 	for _, certificate := range c.Certificates {
-		retries[certificate.Name] = p.round.retries[certificate.Name]
+		retries[certificate.Name] = p.lastRound.retries[certificate.Name]
 	}
 	isHere := map[string]bool{}
 	for _, local := range p.local {
@@ -61,7 +61,7 @@ func (p *Proxies) RetryCertificates(names []string) error {
 	var missed []error
 	for class, certificates := range wanted {
 		if !isHere[class] {
-			missed = append(missed, p.round.elsewhereError(class))
+			missed = append(missed, p.lastRound.elsewhereError(class))
 			continue
 		}
 		for _, name := range certificates {
@@ -69,7 +69,7 @@ func (p *Proxies) RetryCertificates(names []string) error {
 		}
 	}
 
-	p.round.retries = retries
+	p.lastRound.retries = retries
 	wake.Signal(p.prepared)
 
 	if len(missed) > 0 && len(missed) < len(wanted) {
@@ -105,7 +105,7 @@ func orderedCertificates(c *schema.Config, names []string) (map[string][]string,
 }
 
 // elsewhereError names the other nodes with a proxy of a class.
-func (r round) elsewhereError(class string) error {
+func (r lastRound) elsewhereError(class string) error {
 	var nodes []string
 	for _, pod := range podsOf(r.config(), r.config().Cluster.Ingress.Class(class)) {
 		if pod.NodeName != r.in.Node {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -62,8 +62,8 @@ func (d *diagnosis) explainLogin(netns string, f ingress.Fault) (cause, remedy s
 }
 
 // closureProblems reports the closed routes of this node's proxies. Those with one reason are one problem.
-func (p *Proxies) closureProblems(snap rounds.Snapshot) (out []record.Problem) {
-	d := &diagnosis{round: round{in: snap.Inputs, result: snap.Result}}
+func (p *Proxies) closureProblems(snap round.Snapshot) (out []record.Problem) {
+	d := &diagnosis{lastRound: lastRound{in: snap.Inputs, result: snap.Result}}
 	closed := map[classRoute]ingress.Closure{}
 
 	all := p.snapshot()
@@ -89,7 +89,7 @@ func (p *Proxies) closureProblems(snap rounds.Snapshot) (out []record.Problem) {
 		first := byReason[reason][0]
 		problem := record.Problem{
 			Code: "route-closed", Subject: "route " + first.Document.String(),
-			What: urls[0] + " answers 503: " + reason, Remedy: closed[keyOf(first)].Remedy, Unsure: rounds.IsJoining(snap),
+			What: urls[0] + " answers 503: " + reason, Remedy: closed[keyOf(first)].Remedy, Unsure: round.IsJoining(snap),
 		}
 		if len(urls) > 1 {
 			problem.What += "; also affected: " + record.JoinNames(urls[1:])

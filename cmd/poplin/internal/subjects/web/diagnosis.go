@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -17,7 +17,7 @@ import (
 
 // diagnosis adds what the documents know to the faults that the proxies of this node see.
 type diagnosis struct {
-	round
+	lastRound
 	// rules and proxies are set when they are first needed. proxies is by the name of the network namespace.
 	rules   *policy.Rules
 	proxies map[string]*schema.Pod
@@ -93,7 +93,7 @@ func (d *diagnosis) proxyIn(netns string) *schema.Pod {
 		d.rules = policy.NewRules(d.config())
 		d.proxies = map[string]*schema.Pod{}
 		for _, pod := range d.config().PodsOn(d.in.Node) {
-			d.proxies[planner.NetnsName(pod)] = pod
+			d.proxies[round.NetnsName(pod)] = pod
 		}
 	}
 	return d.proxies[netns]
@@ -152,7 +152,7 @@ func (d *diagnosis) denyingPolicies(netns string, endpoint netip.AddrPort) (name
 }
 
 // podAt returns the pod or container that has an address, or nil.
-func (r round) podAt(a netip.Addr) *schema.Pod {
+func (r lastRound) podAt(a netip.Addr) *schema.Pod {
 	published := r.result.View.Self.Pods
 	for _, peer := range r.result.View.Peers {
 		if view.Owns(peer.Subnets, a) {

@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // ClassProblems reports the classes whose routes some or all visitors cannot reach. No proxy sees those requests fail.
-func ClassProblems(snap rounds.Snapshot) (out []record.Problem) {
+func ClassProblems(snap round.Snapshot) (out []record.Problem) {
 	c := snap.Inputs.Revision.Config
 	remains := func(pod *schema.Pod) bool {
 		node := snap.Result.View.Peer(pod.NodeName)
@@ -26,7 +26,7 @@ func ClassProblems(snap rounds.Snapshot) (out []record.Problem) {
 			continue
 		}
 
-		r := round{in: snap.Inputs, result: snap.Result}
+		r := lastRound{in: snap.Inputs, result: snap.Result}
 		out = append(out, r.familyProblems(class, ownAddresses(r.in))...)
 		out = append(out, r.nodeClientProblems(class)...)
 
@@ -62,7 +62,7 @@ func ClassProblems(snap rounds.Snapshot) (out []record.Problem) {
 
 // familyProblems reports an address of this host that refuses visitors because of its family. It considers the public
 // addresses and those of the Node, since DNS may name them. A hostIP shows that the limit is intended.
-func (r round) familyProblems(class *schema.IngressClass, addresses []netip.Addr) []record.Problem {
+func (r lastRound) familyProblems(class *schema.IngressClass, addresses []netip.Addr) []record.Problem {
 	c := r.config()
 	addresses = slices.DeleteFunc(addresses, netip.Addr.IsPrivate)
 	if node := c.Node(r.in.Node); node != nil {

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -26,7 +26,7 @@ func testsClients(c *schema.Config, class *schema.IngressClass) bool {
 
 // hiddenAddresses returns the addresses that may stand for an unknown client. Another node gives a forwarded connection an
 // address of its tunnel or bridge. The addresses of hosts stand only for the hosts and their pods, unless there is a detour.
-func (r round) hiddenAddresses(class *schema.IngressClass) []netip.Addr {
+func (r lastRound) hiddenAddresses(class *schema.IngressClass) []netip.Addr {
 	v := r.result.View
 
 	out := r.subnetAddresses(v.Self.Name, slices.Concat(v.Self.Subnets, v.Self.Lost))
@@ -46,7 +46,7 @@ func (r round) hiddenAddresses(class *schema.IngressClass) []netip.Addr {
 }
 
 // subnetAddresses returns the addresses of a node's tunnels and bridges.
-func (r round) subnetAddresses(node string, claims []netip.Prefix) (out []netip.Addr) {
+func (r lastRound) subnetAddresses(node string, claims []netip.Prefix) (out []netip.Addr) {
 	for _, s := range compile.OwnSubnets(r.config(), node, claims) {
 		out = append(out, s.Gateways...)
 		for _, p := range s.Prefixes {
@@ -57,7 +57,7 @@ func (r round) subnetAddresses(node string, claims []netip.Prefix) (out []netip.
 }
 
 // hostAddresses returns the known addresses of all nodes outside of the pod ranges. Some may be zero.
-func (r round) hostAddresses() []netip.Addr {
+func (r lastRound) hostAddresses() []netip.Addr {
 	out := slices.Clone(r.in.Underlay.Addresses)
 	for _, peer := range r.result.View.Peers {
 		out = append(append(out, peer.Underlay...), peer.Sources...)
@@ -71,7 +71,7 @@ func (r round) hostAddresses() []netip.Addr {
 
 // detour returns a Service that brings outside clients to the proxies of a class with the address of a host, or nil.
 // Its endpoint is no pod, but a port of the proxies on a node, or a trusted proxy in front of them.
-func (r round) detour(class *schema.IngressClass) *schema.Service {
+func (r lastRound) detour(class *schema.IngressClass) *schema.Service {
 	c := r.config()
 	addresses := r.hostAddresses()
 	entrances := entrancesOf(c, class)
@@ -114,7 +114,7 @@ func (r round) detour(class *schema.IngressClass) *schema.Service {
 }
 
 // nodeClientProblems reports the Services because of which nodes get 403 in spite of nodeClients.
-func (r round) nodeClientProblems(class *schema.IngressClass) (out []record.Problem) {
+func (r lastRound) nodeClientProblems(class *schema.IngressClass) (out []record.Problem) {
 	if !class.NodeClients || !testsClients(r.config(), class) {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (r round) nodeClientProblems(class *schema.IngressClass) (out []record.Prob
 
 // Sources returns record.Info.Sources, if a proxy tests the addresses of clients. A pod that connects to another node's
 // port gets any address of its host, not only that of the Node. Those that match the underlay come first.
-func Sources(in planner.Inputs) []netip.Addr {
+func Sources(in round.Inputs) []netip.Addr {
 	c := in.Revision.Config
 	if !slices.ContainsFunc(c.Cluster.Ingress.Classes, func(class schema.IngressClass) bool { return testsClients(c, &class) }) {
 		return nil
@@ -158,7 +158,7 @@ func Sources(in planner.Inputs) []netip.Addr {
 }
 
 // ownAddresses returns the addresses of this host outside of the cluster's ranges.
-func ownAddresses(in planner.Inputs) []netip.Addr {
+func ownAddresses(in round.Inputs) []netip.Addr {
 	c := in.Revision.Config
 	addresses, _ := net.InterfaceAddrs() // after an error, the next round tries again
 

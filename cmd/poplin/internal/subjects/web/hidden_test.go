@@ -64,7 +64,7 @@ func TestVisitorsOfAnotherFamily(t *testing.T) {
 		{"hostIP: 0.0.0.0", "10.244.1.2", "192.0.2.1", "2001:db8::1", ""},
 	} {
 		snap := roundOf(t, withHostPort(c.fields))
-		r := round{in: snap.Inputs, result: snap.Result}
+		r := lastRound{in: snap.Inputs, result: snap.Result}
 		r.in.Underlay.Addresses = goldentest.Addresses(strings.Fields(c.underlay)...)
 		r.result.PodAddresses[schema.Name{Namespace: "default", Name: "proxy-a"}] = goldentest.Addresses(strings.Fields(c.pod)...)
 
@@ -77,7 +77,7 @@ func TestVisitorsOfAnotherFamily(t *testing.T) {
 
 func TestFormerAddressHasNoVisitors(t *testing.T) {
 	snap := roundOf(t, withHostPort(""))
-	r := round{in: snap.Inputs, result: snap.Result}
+	r := lastRound{in: snap.Inputs, result: snap.Result}
 	r.config().Cluster.Overlay.Mesh = true
 	r.config().Node(r.in.Node).Addresses = goldentest.Addresses("2001:db8::99")
 

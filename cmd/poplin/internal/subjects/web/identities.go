@@ -11,7 +11,7 @@ import (
 
 // addIdentities finds the backends of a table that are restricted, and those that trust the headers of a login. An application
 // cannot tell by which class, port or Service a request has come, so all routes to it count, even refused ones.
-func (r round) addIdentities(t *ingress.Table, client []netip.Addr) {
+func (r lastRound) addIdentities(t *ingress.Table, client []netip.Addr) {
 	// application identifies one by its Service, by an endpoint, or by its name outside the cluster.
 	type application struct {
 		service  string

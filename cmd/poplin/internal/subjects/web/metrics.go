@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -24,13 +24,13 @@ var (
 )
 
 // Collector returns the metrics of this node's proxies. They come from their reports, so proxies need no port for scrapes.
-func (p *Proxies) Collector(lastRound func() rounds.Snapshot) prometheus.Collector {
+func (p *Proxies) Collector(lastRound func() round.Snapshot) prometheus.Collector {
 	return collector{p, lastRound}
 }
 
 type collector struct {
 	proxies   *Proxies
-	lastRound func() rounds.Snapshot
+	lastRound func() round.Snapshot
 }
 
 // Describe describes nothing, because a node without proxies has none of the metrics.
@@ -54,7 +54,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		}
 		out <- prometheus.MustNewConstMetric(upMetric, prometheus.GaugeValue, up, class)
 
-		for document, count := range (round{in: snap.Inputs, result: snap.Result}).fewestEndpoints(class) {
+		for document, count := range (lastRound{in: snap.Inputs, result: snap.Result}).fewestEndpoints(class) {
 			out <- prometheus.MustNewConstMetric(endpointsMetric, prometheus.GaugeValue, float64(count), class, document.String())
 		}
 		for _, s := range local.report.Certificates {
@@ -69,7 +69,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // fewestEndpoints returns the lowest number of endpoints among the routes of each document. A refused route has none.
-func (r round) fewestEndpoints(class string) map[schema.Name]int {
+func (r lastRound) fewestEndpoints(class string) map[schema.Name]int {
 	out := map[schema.Name]int{}
 	for _, route := range r.config().Routes {
 		needsNone := route.Refusal == "" && (route.Options.Location != nil || route.Backend.ExternalName != "")

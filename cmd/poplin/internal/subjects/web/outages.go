@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -17,7 +17,7 @@ import (
 
 // RequestProblems reports the routes that have endpoints, but fail at a proxy of this node. Those with one cause are one
 // problem, and no document has more than one. The last report of a silent proxy stays in effect.
-func (p *Proxies) RequestProblems(snap rounds.Snapshot) (out []record.Problem) {
+func (p *Proxies) RequestProblems(snap round.Snapshot) (out []record.Problem) {
 	out = p.closureProblems(snap)
 
 	reports := map[classRoute]routeReport{}
@@ -39,7 +39,7 @@ func (p *Proxies) RequestProblems(snap rounds.Snapshot) (out []record.Problem) {
 		return out
 	}
 
-	d := &diagnosis{round: round{in: snap.Inputs, result: snap.Result}}
+	d := &diagnosis{lastRound: lastRound{in: snap.Inputs, result: snap.Result}}
 	var outages outageList
 	for _, route := range d.config().Routes {
 		report, found := reports[keyOf(route)]
@@ -47,11 +47,11 @@ func (p *Proxies) RequestProblems(snap rounds.Snapshot) (out []record.Problem) {
 			continue
 		}
 
-		lacksEndpoints := d.describeRoute(route).Failure != "" || rounds.IsUnsteady(snap, route.Backend.Service)
+		lacksEndpoints := d.describeRoute(route).Failure != "" || round.IsUnsteady(snap, route.Backend.Service)
 		switch {
 		case report.Outage.Cause == "":
 			out = append(out, errorsProblem(route, report.RouteState))
-		case lacksEndpoints || deadLogins[report.Outage.Endpoint] || p.isFaultOfPath(d.round, report.Outage):
+		case lacksEndpoints || deadLogins[report.Outage.Endpoint] || p.isFaultOfPath(d.lastRound, report.Outage):
 			out = append(out, d.explained(route, report))
 		default:
 			outages.add(d, route, report)
@@ -186,7 +186,7 @@ func failsToConnect(f ingress.Fault) bool {
 }
 
 // isFaultOfPath reports whether the way to an endpoint has a problem that explains a fault.
-func (p *Proxies) isFaultOfPath(r round, f ingress.Fault) bool {
+func (p *Proxies) isFaultOfPath(r lastRound, f ingress.Fault) bool {
 	node := r.in.Node
 	for _, peer := range r.result.View.Peers {
 		if view.Owns(peer.Subnets, f.Endpoint.Addr()) {

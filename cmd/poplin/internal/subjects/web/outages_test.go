@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/problems"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/schema"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -16,7 +16,7 @@ import (
 )
 
 // Problems reports the proxies of this node that are down, and their certificates as they last reported them.
-func (p *Proxies) Problems(rounds.Snapshot) (out []record.Problem) {
+func (p *Proxies) Problems(round.Snapshot) (out []record.Problem) {
 	out = p.units.resolverProblems()
 
 	all := p.snapshot()
@@ -116,8 +116,8 @@ func certificateProblem(s ingress.CertificateState, now time.Time) (_ record.Pro
 }
 
 // RouteProblems reports the routes whose requests fail, once for each document.
-func RouteProblems(snap rounds.Snapshot) (out []record.Problem) {
-	r := round{in: snap.Inputs, result: snap.Result}
+func RouteProblems(snap round.Snapshot) (out []record.Problem) {
+	r := lastRound{in: snap.Inputs, result: snap.Result}
 
 	reported := map[schema.Name]bool{}
 	for _, route := range r.config().Routes {
@@ -133,7 +133,7 @@ func RouteProblems(snap rounds.Snapshot) (out []record.Problem) {
 }
 
 // routeProblem says why a route has no endpoints on this node. If only this node lacks them, that matters only to a proxy here.
-func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ record.Problem, found bool) {
+func routeProblem(snap round.Snapshot, route *schema.Route) (_ record.Problem, found bool) {
 	subject := "route " + route.Document.String()
 	if route.Refusal != "" {
 		return record.Problem{
@@ -143,7 +143,7 @@ func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ record.Problem, 
 		}, true
 	}
 
-	service, port := snap.Result.Backend(route.Backend)
+	service, port := services.FindBackend(snap.Result.Services, route.Backend)
 	what := fmt.Sprintf("%s answers 503: %s has no ready endpoint", route.URL(), ingress.BackendName(route.Backend))
 	remedy := text.Command("poplin explain service -- %s", route.Backend.Service.String())
 
@@ -155,14 +155,14 @@ func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ record.Problem, 
 		}, slices.ContainsFunc(podsOf(c, c.Cluster.Ingress.Class(route.Class)), isLocal)
 	}
 
-	isExplained := port != nil && rounds.IsDown(snap, service)
+	isExplained := port != nil && round.IsDown(snap, service)
 	return record.Problem{
-		Code: "route-no-endpoints", Subject: subject, What: what, Remedy: remedy, Unsure: isExplained || rounds.IsJoining(snap),
+		Code: "route-no-endpoints", Subject: subject, What: what, Remedy: remedy, Unsure: isExplained || round.IsJoining(snap),
 	}, true
 }
 
 // HiddenClientProblems reports the Services that hide their clients from proxies that test addresses.
-func HiddenClientProblems(snap rounds.Snapshot) []record.Problem {
+func HiddenClientProblems(snap round.Snapshot) []record.Problem {
 	c := snap.Inputs.Revision.Config
 
 	var out []record.Problem

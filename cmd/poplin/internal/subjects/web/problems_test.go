@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -22,7 +22,7 @@ func TestStoppedProxyResolvesNothing(t *testing.T) {
 		expect := func(when, want string) {
 			t.Helper()
 			got := "none"
-			for _, problem := range p.Problems(rounds.Snapshot{}) {
+			for _, problem := range p.Problems(round.Snapshot{}) {
 				if problem.Code == "certificate-missing" && problem.Subject == "certificate "+name {
 					got = map[bool]string{true: "unsure", false: "missing"}[problem.Unsure]
 				}
@@ -48,11 +48,11 @@ func TestStoppedProxyResolvesNothing(t *testing.T) {
 }
 
 // roundWith is testRound with other documents.
-func roundWith(t *testing.T, more string, replacements ...string) rounds.Snapshot {
+func roundWith(t *testing.T, more string, replacements ...string) round.Snapshot {
 	snap := testRound(t)
 	config := goldentest.Config(t, strings.NewReplacer(replacements...).Replace(documents)+more)
 	snap.Inputs.Revision.Config = config
-	snap.Result.Services = services.NewResolver(config).Resolve(snap.Result.View, services.Host{Node: "a"})
+	snap.Result.Services = services.NewResolver(config).Resolve(snap.Result.View, nil)
 	return snap
 }
 

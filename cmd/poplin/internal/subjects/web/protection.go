@@ -4,14 +4,14 @@ import (
 	"fmt"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // BypassProblems reports the routes that lead to a protected path of a backend without its restriction. A document has at most
 // one problem for its closed paths, and one for those that stay open.
-func BypassProblems(snap rounds.Snapshot) (out []record.Problem) {
+func BypassProblems(snap round.Snapshot) (out []record.Problem) {
 	type key struct {
 		document schema.Name
 		isClosed bool
@@ -35,7 +35,7 @@ func BypassProblems(snap rounds.Snapshot) (out []record.Problem) {
 }
 
 // OpenLoginProblems reports the routes that a proxy of this node closes because their login admits everybody, once for each document.
-func (p *Proxies) OpenLoginProblems(snap rounds.Snapshot) (out []record.Problem) {
+func (p *Proxies) OpenLoginProblems(snap round.Snapshot) (out []record.Problem) {
 	isOpen := map[classRoute]bool{}
 	for _, local := range p.snapshot() {
 		for _, s := range local.report.Routes {

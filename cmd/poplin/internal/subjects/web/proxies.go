@@ -1,8 +1,8 @@
 // Package web is the daemon's side of poplin-ingress: the daemon decides, and the proxy serves.
 //
-//	table.go, backends.go   what a proxy gets: routes, their endpoints, and its peers
+//	subject.go              all that the daemon knows of this package
+//	table.go, backends.go   what a proxy gets: routes, their endpoints and passwords, and its peers
 //	identities.go           the headers that only a login may set
-//	passwords.go            the hashes that a proxy needs
 //	hidden.go               the addresses behind which nodes hide clients
 //	socket.go, report.go    the socket on which proxies read their tables and report
 //	units.go                starting and stopping them with systemd
@@ -27,9 +27,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -61,8 +60,8 @@ type Proxies struct {
 	// survey has the answers of the other nodes with proxies. They are asked only while a person looks at the routes.
 	survey questions.Recent[surveyAnswer]
 
-	mu    sync.Mutex
-	round round
+	mu        sync.Mutex
+	lastRound lastRound
 	// local has the proxies of this node by the names of their network namespaces. It is nil until a round is known.
 	local map[string]*proxy
 	// tabled is the view from which their tables were computed.
@@ -71,17 +70,17 @@ type Proxies struct {
 	changed chan struct{}
 }
 
-// round is what tables are computed from.
-type round struct {
-	in     planner.Inputs
-	result planner.Result
+// lastRound is what tables are computed from.
+type lastRound struct {
+	in     round.Inputs
+	result round.Result
 	// namespaces has the inodes of the network namespaces that exist, by name.
 	namespaces map[string]uint64
 	// retries has the time of the last request to retry each certificate. It is replaced, not changed.
 	retries map[string]time.Time
 }
 
-func (r round) config() *schema.Config { return r.in.Revision.Config }
+func (r lastRound) config() *schema.Config { return r.in.Revision.Config }
 
 // proxy is a proxy pod of this node.
 type proxy struct {
@@ -107,13 +106,13 @@ func New(o Options) *Proxies {
 
 // Prepare takes the desired state of a round. Before gossip is joined, the endpoints on other nodes are unknown, so
 // the proxies keep the tables that they have.
-func (p *Proxies) Prepare(in planner.Inputs, result planner.Result, namespaces map[string]uint64) {
+func (p *Proxies) Prepare(in round.Inputs, result round.Result, namespaces map[string]uint64) {
 	if in.Gossip && !in.Members.Joined {
 		return
 	}
 
 	p.mu.Lock()
-	p.round = round{in, result, namespaces, p.round.retries}
+	p.lastRound = lastRound{in, result, namespaces, p.lastRound.retries}
 	p.mu.Unlock()
 	wake.Signal(p.prepared)
 }
@@ -139,7 +138,7 @@ func (p *Proxies) Run(ctx context.Context) error {
 // update computes the tables of the last round, and passes them on.
 func (p *Proxies) update() {
 	p.mu.Lock()
-	r := p.round
+	r := p.lastRound
 	p.mu.Unlock()
 
 	tables := r.tables()
@@ -212,19 +211,4 @@ func (p *Proxies) running() map[string]proxy {
 	out := p.snapshot()
 	maps.DeleteFunc(out, func(_ string, local proxy) bool { return !local.isRunning() })
 	return out
-}
-
-// Components returns the parts that work beside the rounds.
-func (p *Proxies) Components() []rounds.Component {
-	routes := func(ctx context.Context, snap rounds.Snapshot) any { return p.Routes(ctx, snap) }
-
-	return []rounds.Component{
-		{Run: p.Run, Problems: p.Problems, Answer: p.Answer, Reports: map[string]rounds.Report{"routes": routes}},
-		{Problems: RouteProblems},
-		{Problems: BypassProblems},
-		{Problems: p.OpenLoginProblems},
-		{Problems: ClassProblems, Costly: true},
-		{Problems: HiddenClientProblems, Costly: true},
-		{Problems: p.RequestProblems},
-	}
 }

@@ -20,10 +20,9 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/metrics"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/metrics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -67,10 +66,10 @@ var compareAddresses = cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{})
 
 // testRound is a round on node a. Node b publishes its proxy, and one that no document has. Node c publishes a container
 // with the name of its proxy, node d an address of node b, and the removed node e all that it used to.
-func testRound(t *testing.T) rounds.Snapshot { return roundOf(t, documents) }
+func testRound(t *testing.T) round.Snapshot { return roundOf(t, documents) }
 
 // roundOf is testRound with other documents.
-func roundOf(t *testing.T, documents string) rounds.Snapshot {
+func roundOf(t *testing.T, documents string) round.Snapshot {
 	pod := func(name, address string) record.Pod {
 		return record.Pod{Namespace: "default", Name: name, Addresses: goldentest.Addresses(address), Ready: true, ProxyKey: "key-" + name}
 	}
@@ -93,16 +92,16 @@ func roundOf(t *testing.T, documents string) rounds.Snapshot {
 	v.Peers[0].Sources = goldentest.Addresses("192.0.2.102")
 
 	config := goldentest.Config(t, documents)
-	snap := rounds.Snapshot{Inputs: planner.Inputs{Revision: &revision.Revision{Config: config}}}
+	snap := round.Snapshot{Inputs: round.Inputs{Revision: &revision.Revision{Config: config}}}
 	snap.Inputs.Node = "a"
 	snap.Result.View = v
-	snap.Result.Services = services.NewResolver(config).Resolve(v, services.Host{Node: "a"})
+	snap.Result.Services = services.NewResolver(config).Resolve(v, nil)
 	snap.Result.PodAddresses = map[schema.Name][]netip.Addr{{Namespace: "default", Name: "proxy-a"}: goldentest.Addresses("10.244.1.2")}
 	return snap
 }
 
 // prepared returns Proxies that have the tables of a round, and the number of rounds that they request.
-func prepared(t *testing.T, snap rounds.Snapshot) (*Proxies, *atomic.Int32) {
+func prepared(t *testing.T, snap round.Snapshot) (*Proxies, *atomic.Int32) {
 	kicks := new(atomic.Int32)
 	p := New(Options{RunDir: t.TempDir(), Kick: func() { kicks.Add(1) }, Log: slog.New(slog.DiscardHandler)})
 
@@ -260,7 +259,7 @@ func TestMetrics(t *testing.T) {
 	put(p, string(body))
 
 	m := metrics.New(func() metrics.Node { return metrics.Node{} })
-	m.Register(p.Collector(func() rounds.Snapshot { return snap }))
+	m.Register(p.Collector(func() round.Snapshot { return snap }))
 	response := httptest.NewRecorder()
 	m.ServeHTTP(response, httptest.NewRequest("GET", "/metrics", nil))
 	text := response.Body.String()

@@ -7,16 +7,15 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // Routes returns the routes of all classes in a round, with what this node knows of their proxies and certificates.
 // It asks the other nodes for the requests of their proxies.
-func (p *Proxies) Routes(ctx context.Context, snap rounds.Snapshot) api.Routes {
-	r := round{in: snap.Inputs, result: snap.Result}
+func (p *Proxies) Routes(ctx context.Context, snap round.Snapshot) api.Routes {
+	r := lastRound{in: snap.Inputs, result: snap.Result}
 	classes := r.config().Cluster.Ingress.Classes
 
 	out := api.Routes{APIVersion: api.APIVersion, Kind: "Routes", Node: r.in.Node, Classes: []api.RouteClass{}}
@@ -28,7 +27,7 @@ func (p *Proxies) Routes(ctx context.Context, snap rounds.Snapshot) api.Routes {
 	return out
 }
 
-func (r round) describeClass(class *schema.IngressClass, running map[string]proxy, sums requestSums) api.RouteClass {
+func (r lastRound) describeClass(class *schema.IngressClass, running map[string]proxy, sums requestSums) api.RouteClass {
 	c := r.config()
 	out := api.RouteClass{Name: class.Name, Proxies: []api.Proxy{}, Routes: []api.Route{}, Certificates: []api.Certificate{}}
 
@@ -37,7 +36,7 @@ func (r round) describeClass(class *schema.IngressClass, running map[string]prox
 		node, published := r.published(pod)
 		isRunning := node != nil && node.State == record.Alive && published.ProxyKey != ""
 
-		if local, found := running[planner.NetnsName(pod)]; found {
+		if local, found := running[round.NetnsName(pod)]; found {
 			isRunning = true
 			states = map[string]ingress.CertificateState{}
 			for _, state := range local.report.Certificates {
@@ -68,7 +67,7 @@ func (r round) describeClass(class *schema.IngressClass, running map[string]prox
 	return out
 }
 
-func (r round) describeRoute(route *schema.Route) api.Route {
+func (r lastRound) describeRoute(route *schema.Route) api.Route {
 	out := api.Route{
 		URL: route.URL(), Document: route.Kind + " " + route.Document.String(), Place: route.Place.String(),
 		Backend: ingress.BackendName(route.Backend), Endpoints: []netip.AddrPort{}, Allow: route.Allow, Deny: route.Deny,

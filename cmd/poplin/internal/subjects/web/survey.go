@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -71,7 +71,7 @@ func (p *Proxies) ownAnswer() (a surveyAnswer) {
 	running := p.running()
 
 	p.mu.Lock()
-	d := &diagnosis{round: p.round}
+	d := &diagnosis{lastRound: p.lastRound}
 	p.mu.Unlock()
 
 	for netns, local := range running {
@@ -126,7 +126,7 @@ type routeSum struct {
 	loginIsOpen bool
 }
 
-func (p *Proxies) sumRequests(ctx context.Context, snap rounds.Snapshot) requestSums {
+func (p *Proxies) sumRequests(ctx context.Context, snap round.Snapshot) requestSums {
 	c := snap.Inputs.Revision.Config
 	sums := requestSums{answers: map[string]surveyAnswer{}, routes: map[classRoute]*routeSum{}}
 

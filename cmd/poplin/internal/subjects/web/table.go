@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -17,22 +17,22 @@ import (
 )
 
 // tables returns the table of each proxy of this node, by the name of its network namespace.
-func (r round) tables() map[string]*ingress.Table {
+func (r lastRound) tables() map[string]*ingress.Table {
 	c := r.config()
 
 	out := map[string]*ingress.Table{}
 	for _, pod := range c.PodsOn(r.in.Node) {
 		if class := c.Cluster.Ingress.ClassOf(pod); class != nil {
-			out[planner.NetnsName(pod)] = r.table(pod, class)
+			out[round.NetnsName(pod)] = r.table(pod, class)
 		}
 	}
 	return out
 }
 
-func (r round) table(pod *schema.Pod, class *schema.IngressClass) *ingress.Table {
+func (r lastRound) table(pod *schema.Pod, class *schema.IngressClass) *ingress.Table {
 	c := r.config()
 	t := &ingress.Table{
-		Node: r.in.Node, Class: class.Name, Netns: r.namespaces[planner.NetnsName(pod)], Backends: map[string][]ingress.Endpoint{},
+		Node: r.in.Node, Class: class.Name, Netns: r.namespaces[round.NetnsName(pod)], Backends: map[string][]ingress.Endpoint{},
 		TrustedProxies: class.TrustedProxies, ProxyProtocol: class.ProxyProtocol, AccessLog: class.AccessLog, Peers: r.peers(pod, class),
 	}
 
@@ -83,7 +83,7 @@ func podsOf(c *schema.Config, class *schema.IngressClass) []*schema.Pod {
 
 // peers returns the proxies with which one shares its certificates. The documents say which pods those are, and where:
 // gossip adds only the address and the key.
-func (r round) peers(own *schema.Pod, class *schema.IngressClass) []ingress.Peer {
+func (r lastRound) peers(own *schema.Pod, class *schema.IngressClass) []ingress.Peer {
 	var out []ingress.Peer
 	for _, pod := range podsOf(r.config(), class) {
 		node, published := r.published(pod)
@@ -106,10 +106,10 @@ func (r round) peers(own *schema.Pod, class *schema.IngressClass) []ingress.Peer
 
 // published returns the node of a pod, and what that node says about the pod. The node is nil if it is this one, is not
 // a member, or runs no daemon.
-func (r round) published(pod *schema.Pod) (*record.Peer, record.Pod) {
+func (r lastRound) published(pod *schema.Pod) (*record.Peer, record.Pod) {
 	c := r.config()
 	node := r.result.View.Peer(pod.NodeName)
-	if node == nil || len(c.Nodes) > 0 && c.Node(pod.NodeName) == nil || planner.IsExternal(c, pod.NodeName) {
+	if node == nil || len(c.Nodes) > 0 && c.Node(pod.NodeName) == nil || round.IsExternal(c, pod.NodeName) {
 		return nil, record.Pod{}
 	}
 
@@ -118,4 +118,21 @@ func (r round) published(pod *schema.Pod) (*record.Peer, record.Pod) {
 		return node, record.Pod{}
 	}
 	return node, node.Pods[i]
+}
+
+// addPasswords adds the users of the table's served routes. A proxy gets no hash that it does not need.
+func (r lastRound) addPasswords(t *ingress.Table) {
+	for i := range t.Routes {
+		password := t.Routes[i].Options.Password
+		if password == nil || t.Routes[i].Refused {
+			continue
+		}
+
+		if secret := r.config().Secret(password.Secret); secret != nil {
+			if t.Passwords == nil {
+				t.Passwords = map[string]map[string]string{}
+			}
+			t.Passwords[password.Secret.String()] = secret.Users
+		}
+	}
 }

@@ -22,13 +22,6 @@ interface ApiCertificate {
   coveredBy?: string;
 }
 
-interface ApiChange {
-  kind: string;
-  action: string;
-  count: number;
-  names: string[] | null;
-}
-
 interface ApiClusterDenials {
   nodes: string[] | null;
   denials: ApiDenial[] | null;
@@ -66,18 +59,6 @@ interface ApiDenial {
   packets: number;
   last: string;
   node?: string;
-}
-
-interface ApiEntry {
-  time: string;
-  revision: string;
-  digest?: string;
-  outcome: string;
-  reason?: string;
-  previous?: string;
-  changes?: ApiChange[];
-  additions?: string;
-  network?: string;
 }
 
 interface ApiExplainedElement {
@@ -188,8 +169,27 @@ interface ApiHistory {
   apiVersion: string;
   kind: string;
   node: string;
-  revisions: ApiEntry[] | null;
+  revisions: ApiHistoryEntry[] | null;
   subjects?: Record<string, string>;
+}
+
+interface ApiHistoryChange {
+  kind: string;
+  action: string;
+  count: number;
+  names: string[] | null;
+}
+
+interface ApiHistoryEntry {
+  time: string;
+  revision: string;
+  digest?: string;
+  outcome: string;
+  reason?: string;
+  previous?: string;
+  changes?: ApiHistoryChange[];
+  additions?: string;
+  network?: string;
 }
 
 interface ApiNode {

@@ -21,7 +21,7 @@ export async function showHistory() {
 }
 
 /**
- * @param {ApiEntry} e
+ * @param {ApiHistoryEntry} e
  * @param {string | undefined} subject
  * @returns {HTMLElement}
  */
@@ -44,7 +44,7 @@ function entry(e, subject) {
 }
 
 /**
- * @param {ApiChange} c
+ * @param {ApiHistoryChange} c
  * @returns {HTMLElement}
  */
 function change(c) {

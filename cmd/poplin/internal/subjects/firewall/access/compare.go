@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -160,7 +160,7 @@ func (r Ruleset) OpenPorts(ports []uint16) []uint16 {
 }
 
 // AdmitsLogin reports whether an SSH client of a host can log in again. If its port is not known, any port of the server will do.
-func (r Ruleset) AdmitsLogin(login contract.Client, h contract.Host) bool {
+func (r Ruleset) AdmitsLogin(login hostfit.Client, h hostfit.Access) bool {
 	ports := []uint16{login.Port}
 	if login.Port == 0 {
 		ports = h.SSHPorts

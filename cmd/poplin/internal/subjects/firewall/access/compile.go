@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -29,13 +29,13 @@ func ownSettings(c *schema.Config, node string) schema.Firewall {
 }
 
 // AssumedHost stands for a host of which only the documents are known.
-func AssumedHost(node string) contract.Host {
-	return contract.Host{Node: node, SSHPorts: []uint16{22}, HasSSH: true}
+func AssumedHost(node string) hostfit.Access {
+	return hostfit.Access{Node: node, SSHPorts: []uint16{22}, HasSSH: true}
 }
 
 // Compile returns the rules of a host, also if its mode is off. fallback is the confirmed revision while c is on
 // probation, or nil. Its ports stay open, because peers and pods may still use them.
-func Compile(c, fallback *schema.Config, h contract.Host) Ruleset {
+func Compile(c, fallback *schema.Config, h hostfit.Access) Ruleset {
 	common, own := c.Cluster.Firewall, ownSettings(c, h.Node)
 	b := builder{host: h, restricted: slices.Concat(common.Restrict, own.Restrict)}
 
@@ -73,7 +73,7 @@ func Compile(c, fallback *schema.Config, h contract.Host) Ruleset {
 // builder collects a Ruleset.
 type builder struct {
 	Ruleset
-	host       contract.Host
+	host       hostfit.Access
 	restricted []schema.Ports
 }
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -58,7 +58,7 @@ func expect(t *testing.T, r Ruleset, lines string) {
 	}
 }
 
-var testHost = contract.Host{
+var testHost = hostfit.Access{
 	Node: "alpha", SSHPorts: []uint16{2222}, Engines: []string{"docker0", "poplin-docker"}, Guests: []string{"virbr0"},
 }
 

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -126,7 +126,7 @@ func (b *builder) addSSHExceptions(c *schema.Config) {
 		peers.From = append(peers.From, lists.Without(c.Cluster.InnerRanges(), c.Cluster.PodCIDRs)...)
 
 		kept := Grant{Reason: reasonKeptLogin, Kind: Cluster, Ports: g.Ports, To: g.To}
-		kept.From = lists.Map(b.host.KeptLogins, func(c contract.Client) netip.Prefix { return single(c.Address) })
+		kept.From = lists.Map(b.host.KeptLogins, func(c hostfit.Client) netip.Prefix { return single(c.Address) })
 
 		b.Grants = append(b.Grants, lists.Filter([]Grant{peers, kept}, func(g Grant) bool { return !g.IsForNobody() })...)
 	}
@@ -134,7 +134,7 @@ func (b *builder) addSSHExceptions(c *schema.Config) {
 
 // peerAddresses returns the addresses that the other hosts have in their subnets, sorted: the gateways, and the network
 // addresses of IPv4, from which a host sends through the tunnel. No pod has one of these.
-func peerAddresses(c *schema.Config, h contract.Host) []netip.Addr {
+func peerAddresses(c *schema.Config, h hostfit.Access) []netip.Addr {
 	gateways := map[netip.Prefix]netip.Addr{}
 	for _, p := range h.PeerSubnets {
 		gateways[p] = p.Masked().Addr().Next()

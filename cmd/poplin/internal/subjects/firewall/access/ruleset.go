@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
@@ -79,13 +79,13 @@ type Packet struct {
 }
 
 // PacketOf returns the packet with which a client connects again.
-func PacketOf(c contract.Client) Packet {
+func PacketOf(c hostfit.Client) Packet {
 	from := netip.AddrPortFrom(c.Address, 0)
 	return Packet{Link: c.Link, Protocol: c.Protocol, Source: from, Destination: netip.AddrPortFrom(c.To, c.Port)}
 }
 
 // RoutedPacketOf returns the packet with which a routed client connects again.
-func RoutedPacketOf(c contract.RoutedClient) Packet {
+func RoutedPacketOf(c hostfit.RoutedClient) Packet {
 	p := PacketOf(c.Client)
 	p.Bridge = c.Bridge
 	return p

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/reconciler/nft"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -28,16 +28,16 @@ const (
 
 // Logins returns the SSH clients that are logged in, or have just logged in. A connection alone does not count, because
 // scanners have those, too.
-func Logins(ctx context.Context, h contract.Host) ([]contract.Client, error) {
+func Logins(ctx context.Context, h hostfit.Access) ([]hostfit.Client, error) {
 	listed, err := sockets.Connections()
 	listed = lists.Filter(listed, func(s sockets.Socket) bool { return slices.Contains(h.SSHPorts, s.Local.Port()) })
 	sessions := findOwners(listed, Process.isSSHSession)
 
-	var out []contract.Client
+	var out []hostfit.Client
 	for _, s := range listed {
 		if sessions[s.Inode].Name != "" {
 			from := s.Remote.Addr()
-			out = lists.AppendNew(out, contract.Client{Address: from, Link: LinkTo(from), Protocol: schema.TCP, Port: s.Local.Port()})
+			out = lists.AppendNew(out, hostfit.Client{Address: from, Link: LinkTo(from), Protocol: schema.TCP, Port: s.Local.Port()})
 		}
 	}
 
@@ -72,7 +72,7 @@ func journalCommand(ctx context.Context, option string) *exec.Cmd {
 
 // LastLogin returns the newest login from another machine that the journal has, or the zero value.
 // It stops at that login, because scanners fill the journal of a public host.
-func LastLogin(ctx context.Context) (contract.Client, error) {
+func LastLogin(ctx context.Context) (hostfit.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
 	defer cancel()
 
@@ -82,10 +82,10 @@ func LastLogin(ctx context.Context) (contract.Client, error) {
 		err = journal.Start()
 	}
 	if errors.Is(err, exec.ErrNotFound) {
-		return contract.Client{}, nil
+		return hostfit.Client{}, nil
 	}
 	if err != nil {
-		return contract.Client{}, fmt.Errorf("last login: journalctl: %w", err)
+		return hostfit.Client{}, fmt.Errorf("last login: journalctl: %w", err)
 	}
 
 	for lines := bufio.NewScanner(log); lines.Scan(); {
@@ -97,13 +97,13 @@ func LastLogin(ctx context.Context) (contract.Client, error) {
 	}
 
 	if err := journal.Wait(); err != nil {
-		return contract.Client{}, fmt.Errorf("last login: journalctl: %w", cmp.Or(ctx.Err(), err))
+		return hostfit.Client{}, fmt.Errorf("last login: journalctl: %w", cmp.Or(ctx.Err(), err))
 	}
-	return contract.Client{}, nil
+	return hostfit.Client{}, nil
 }
 
-func endedLogin(from netip.Addr) contract.Client {
-	return contract.Client{Address: from.WithZone(""), Link: LinkTo(from), Protocol: schema.TCP}
+func endedLogin(from netip.Addr) hostfit.Client {
+	return hostfit.Client{Address: from.WithZone(""), Link: LinkTo(from), Protocol: schema.TCP}
 }
 
 // acceptedLine matches from the start of a line, because other messages repeat the user names that strangers send.
@@ -123,7 +123,7 @@ func acceptedClients(log string) []netip.Addr {
 // It adds those that the host forwards to a destination which isChecked selects.
 //
 // It also reads the sockets, because conntrack lacks a connection that began while no rule needed it, or has it the wrong way round.
-func Incoming(ctx context.Context, h contract.Host, isChecked func(nft.Connection) bool) ([]nft.Connection, error) {
+func Incoming(ctx context.Context, h hostfit.Access, isChecked func(nft.Connection) bool) ([]nft.Connection, error) {
 	isLocal := func(a netip.Addr) bool {
 		_, found := slices.BinarySearchFunc(h.Addresses, a, netip.Addr.Compare)
 		return found || a.IsLoopback()

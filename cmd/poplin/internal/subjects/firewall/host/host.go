@@ -12,9 +12,9 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -34,11 +34,11 @@ type Reader struct {
 }
 
 // Read returns the addresses, the bridges and the SSH ports of this host.
-func Read(node string) (contract.Host, error) { return new(Reader).Read(node) }
+func Read(node string) (hostfit.Access, error) { return new(Reader).Read(node) }
 
 // Read is like the function Read.
-func (r *Reader) Read(node string) (contract.Host, error) {
-	h := contract.Host{Node: node}
+func (r *Reader) Read(node string) (hostfit.Access, error) {
+	h := hostfit.Access{Node: node}
 	linkErr := readLinks(&h)
 
 	listeners, err := r.TCPListeners()
@@ -100,12 +100,12 @@ func withOwners(listed []sockets.Socket, owners map[uint32]Process) []Listener {
 	return lists.Map(listed, func(s sockets.Socket) Listener { return Listener{s, owners[s.Inode]} })
 }
 
-func readLinks(h *contract.Host) error {
+func readLinks(h *hostfit.Access) error {
 	links, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("links: %w", err)
 	}
-	h.Engines, h.Guests = localBridges(links, readPodmanBridges(podmanNetworks))
+	h.Engines, h.Guests = hostfacts.LocalBridges(links)
 
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/schema"
@@ -18,7 +18,7 @@ import (
 
 // Inventory is what a host does for other machines before it gets a firewall.
 type Inventory struct {
-	Host contract.Host
+	Host hostfit.Access
 	// Served has the ports of programs and containers, without those of SSH and Poplin. It is sorted by protocol and port.
 	Served []Served
 	// Doubts says why entries for these ports may not be enough, such as "it runs VRRP".
@@ -74,7 +74,7 @@ func Inspect(ctx context.Context, node string) (Inventory, error) {
 }
 
 // findServed leaves out the listeners that need no entry.
-func findServed(h contract.Host, listeners []Listener) []Served {
+func findServed(h hostfit.Access, listeners []Listener) []Served {
 	var out []Served
 	for _, l := range listeners {
 		port := l.Local.Port()
@@ -100,7 +100,7 @@ func findServed(h contract.Host, listeners []Listener) []Served {
 }
 
 // servesOnlyGuests recognizes the DHCP server of libvirt, LXC and Incus. Its socket has no address, but is bound to their bridge.
-func servesOnlyGuests(h contract.Host, l Listener, outside []Listener) bool {
+func servesOnlyGuests(h hostfit.Access, l Listener, outside []Listener) bool {
 	isDNS := func(other Listener) bool { return other.Owner.Name == l.Owner.Name && other.Protocol == schema.TCP }
 	return len(h.Guests) > 0 && l.Owner.Name == "dnsmasq" && l.Local.Port() == dhcpServerPort && !slices.ContainsFunc(outside, isDNS)
 }

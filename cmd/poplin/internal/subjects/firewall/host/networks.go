@@ -12,7 +12,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/schema"
@@ -35,7 +35,7 @@ type networks struct {
 	outside, tunnels []string
 }
 
-func readNetworks(h contract.Host) (networks, error) {
+func readNetworks(h hostfit.Access) (networks, error) {
 	links, linksErr := netlink.LinkList()
 	addresses, addressesErr := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err := errors.Join(linksErr, addressesErr); err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -107,4 +107,29 @@ func (n networks) routes(ctx context.Context) (reason string) {
 		}
 	})
 	return reason
+}
+
+// Network is a range of addresses on a bridge.
+type Network struct {
+	Prefix netip.Prefix
+	Bridge string
+}
+
+// Networks returns the ranges that the host routes to some bridges. It skips a bridge that has gone.
+func Networks(bridges []string) []Network {
+	var out []Network
+	for _, name := range bridges {
+		link, err := netlink.LinkByName(name)
+		if err != nil {
+			continue
+		}
+
+		routes, _ := netlink.RouteList(link, netlink.FAMILY_ALL)
+		for _, r := range routes {
+			if p, err := netip.ParsePrefix(r.Dst.String()); err == nil && p.Addr().IsGlobalUnicast() {
+				out = append(out, Network{p, name})
+			}
+		}
+	}
+	return out
 }

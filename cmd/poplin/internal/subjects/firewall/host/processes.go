@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
+	"github.com/poplin-net/poplin/reconciler/sockets"
 )
 
 // Process is a process of the host.

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -17,18 +19,18 @@ const maxEffects = 30
 
 // effect is a sentence about the firewall of a node.
 type effect struct {
-	importance contract.Importance
+	importance consequence.Importance
 	what       string
 }
 
 // compare adds what follows from the documents. Nodes with the same effect share a line.
-func compare(c *contract.Comparison) {
+func compare(c *consequence.Comparison) {
 	before, after := c.Before.Config, c.After.Config
 	names := nodeNames(after)
 
 	if was, now := summary(before.Cluster.Firewall), summary(after.Cluster.Firewall); was != now {
 		const what = "what hosts accept from outside the cluster, unless a Node has its own mode"
-		c.AddSetting(contract.Effect{Importance: contract.Other, Setting: "firewall", Before: was, After: now, What: what})
+		c.AddSetting(consequence.Other, api.Consequence{Setting: "firewall", Before: was, After: now, What: what})
 	}
 
 	var effects []effect
@@ -53,7 +55,7 @@ func compare(c *contract.Comparison) {
 
 	if omitted := len(effects) - maxEffects; omitted > 0 {
 		what := "firewall: " + schema.Plural(omitted, "more change")
-		c.Found = append(c.Found, contract.Effect{Importance: effects[maxEffects].importance, What: what, Omitted: omitted})
+		c.Append(effects[maxEffects].importance, api.Consequence{What: what, Omitted: omitted})
 	}
 }
 
@@ -98,23 +100,23 @@ func effectsOn(node string, before, after *schema.Config) []effect {
 		return step.entries()
 	case now == schema.FirewallEnforce:
 		closes := fmt.Sprintf("%s → enforce: it closes all ports but SSH, those of the documents, and those in allow", was)
-		return append([]effect{{contract.Topology, closes}}, step.entries()...)
+		return append([]effect{{consequence.Topology, closes}}, step.entries()...)
 	case was == schema.FirewallEnforce && !isNew:
-		return []effect{{contract.Outage, fmt.Sprintf("enforce → %s: it opens all ports to everybody", now)}}
+		return []effect{{consequence.Outage, fmt.Sprintf("enforce → %s: it opens all ports to everybody", now)}}
 	case now == schema.FirewallAudit:
-		return []effect{{contract.Other, "audit: it records the clients that enforce would deny"}}
+		return []effect{{consequence.Other, "audit: it records the clients that enforce would deny"}}
 	}
-	return []effect{{contract.Other, "off: it records no clients"}}
+	return []effect{{consequence.Other, "off: it records no clients"}}
 }
 
 // changes lists what an enforced firewall opens and closes.
 func (s Step) changes() []effect {
 	var out []effect
 	for _, g := range s.After.Beyond(s.Before) {
-		out = append(out, effect{contract.HarmfulIf(g.IsForAll()), fmt.Sprintf("it opens %s to %s: %s", g.What(), g.Who(), g)})
+		out = append(out, effect{consequence.HarmfulIf(g.IsForAll()), fmt.Sprintf("it opens %s to %s: %s", g.What(), g.Who(), g)})
 	}
 	for _, g := range s.closed() {
-		out = append(out, effect{contract.Outage, s.describeClosed(g)})
+		out = append(out, effect{consequence.Outage, s.describeClosed(g)})
 	}
 	return append(out, s.routedChanges()...)
 }
@@ -129,7 +131,7 @@ func (s Step) routedChanges() []effect {
 			for _, g := range r.Reaching(reach).Beyond(other.Reaching(reach)) {
 				if !slices.Contains(listed, g.String()) {
 					listed = append(listed, g.String())
-					out = append(out, effect{contract.Other, fmt.Sprintf(format, g.Who(), g.What(), routedNames[reach])})
+					out = append(out, effect{consequence.Other, fmt.Sprintf(format, g.Who(), g.What(), routedNames[reach])})
 				}
 			}
 		}
@@ -165,9 +167,9 @@ func (s Step) entries() []effect {
 	for _, g := range s.After.Grants {
 		switch {
 		case g.Kind == access.Entry:
-			out = append(out, effect{contract.Other, fmt.Sprintf("it keeps %s open to %s: %s", g.What(), g.Who(), g)})
+			out = append(out, effect{consequence.Other, fmt.Sprintf("it keeps %s open to %s: %s", g.What(), g.Who(), g)})
 		case g.Kind != access.Cluster && !g.Everybody:
-			out = append(out, effect{contract.Outage, s.describeClosed(g)})
+			out = append(out, effect{consequence.Outage, s.describeClosed(g)})
 		}
 	}
 	return out
@@ -178,11 +180,11 @@ func (s Step) auditedChanges() []effect {
 	var out []effect
 	for _, g := range s.After.Beyond(s.Before) {
 		if g.Kind != access.Frontend {
-			out = append(out, effect{contract.Other, fmt.Sprintf("once enforced, it opens %s to %s: %s", g.What(), g.Who(), g)})
+			out = append(out, effect{consequence.Other, fmt.Sprintf("once enforced, it opens %s to %s: %s", g.What(), g.Who(), g)})
 		}
 	}
 	for _, g := range s.closed() {
-		out = append(out, effect{contract.Other, "once enforced, " + s.describeClosed(g)})
+		out = append(out, effect{consequence.Other, "once enforced, " + s.describeClosed(g)})
 	}
 	return out
 }
@@ -196,4 +198,21 @@ func (s Step) Opened() []string {
 		return []string{"all ports to everybody"}
 	}
 	return lists.Map(s.After.Beyond(s.Before), func(g access.Grant) string { return g.What() + " to " + g.Who() })
+}
+
+// MayChangeAccess reports whether a step changes the Cluster or a Node while some node enforces before or after it.
+func MayChangeAccess(before, after *schema.Config) bool {
+	enforces := func(c *schema.Config) bool {
+		isEnforcing := func(n *schema.Node) bool { return n.Firewall.Mode == schema.FirewallEnforce }
+		return c.Cluster.Firewall.Mode == schema.FirewallEnforce || slices.ContainsFunc(c.Nodes, isEnforcing)
+	}
+	return (enforces(before) || enforces(after)) && !rollout.SameNetwork(before, after)
+}
+
+// noteClients implements consequence.Rules.NoteWithoutDaemon.
+func noteClients(before, after *schema.Config, _ []api.Consequence) string {
+	if before == nil || !MayChangeAccess(before, after) {
+		return ""
+	}
+	return "only a running daemon lists the clients that the firewalls of the hosts would deny"
 }

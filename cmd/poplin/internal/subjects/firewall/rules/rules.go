@@ -9,24 +9,41 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// Rules are those of spec.firewall.
-var Rules = contract.Rules{
-	CheckHost: CheckHost,
-	Compare:   map[contract.Section]func(*contract.Comparison){contract.Settings: compare},
+// Guards decide about a revision.
+var Guards = guard.Rules{
+	Guards: []guard.Guard{{Kind: guard.Host, Check: checkAccess}},
+}
+
+// Plan adds to plans.
+var Plan = consequence.Rules{
+	Compare:           map[consequence.Section]func(*consequence.Comparison){consequence.Settings: compare},
+	ComparePublished:  closedProjectPorts,
+	Upgrade:           closedByUpgrade,
+	NoteWithoutDaemon: noteClients,
 }
 
 // maxReasons is how many lock-outs a reason names.
 const maxReasons = 3
 
+// checkAccess is CheckHost as a guard. The facts lack Access unless the revision enforces a firewall.
+func checkAccess(step guard.Step) string {
+	if step.Facts.Access == nil {
+		return ""
+	}
+	return CheckHost(step.Before, step.After, *step.Facts.Access)
+}
+
 // CheckHost returns why a revision would lock somebody out of a host, or "". before is nil at the first start.
-func CheckHost(before, after *schema.Config, h contract.Host) string {
+func CheckHost(before, after *schema.Config, h hostfit.Access) string {
 	if access.ModeOf(after, h.Node) != schema.FirewallEnforce {
 		return ""
 	}
@@ -37,9 +54,9 @@ func CheckHost(before, after *schema.Config, h contract.Host) string {
 	}
 
 	// Whoever sets a new host up may come after a provider's tool, or after an attempt from another address.
-	isStaying := func(c contract.Client) bool { return c.Port != 0 && !step.Denies(c) }
+	isStaying := func(c hostfit.Client) bool { return c.Port != 0 && !step.Denies(c) }
 	if before == nil && slices.ContainsFunc(h.Logins, isStaying) {
-		h.Logins = lists.Filter(h.Logins, func(c contract.Client) bool { return c.Port != 0 })
+		h.Logins = lists.Filter(h.Logins, func(c hostfit.Client) bool { return c.Port != 0 })
 	}
 
 	// An owner who only pushes has no recent login. Later edits ignore old logins, so that an owner with a new address gets back in.
@@ -53,7 +70,7 @@ func CheckHost(before, after *schema.Config, h contract.Host) string {
 	reasons := slices.Concat(step.checkLogins(h), step.checkSource(after, h))
 
 	// Without a revision to keep, a node would have no network. So it waits only if somebody may be using an unknown server.
-	mayBeLogin := func(c contract.Client) bool { return c.Protocol == schema.TCP && step.Denies(c) }
+	mayBeLogin := func(c hostfit.Client) bool { return c.Protocol == schema.TCP && step.Denies(c) }
 	isInUse := before != nil || slices.ContainsFunc(h.Clients, mayBeLogin)
 
 	if !h.HasSSH && !step.Before.Enforces() && isInUse {
@@ -67,12 +84,12 @@ func CheckHost(before, after *schema.Config, h contract.Host) string {
 type Step struct{ Before, After access.Ruleset }
 
 // Denies reports whether a client reaches its port before the step, and not after it.
-func (s Step) Denies(c contract.Client) bool {
+func (s Step) Denies(c hostfit.Client) bool {
 	p := access.PacketOf(c)
 	return !s.Before.Drops(p) && s.After.Drops(p)
 }
 
-func (s Step) checkLogins(h contract.Host) (reasons []string) {
+func (s Step) checkLogins(h hostfit.Access) (reasons []string) {
 	for _, login := range h.Logins {
 		if s.Before.AdmitsLogin(login, h) && !s.After.AdmitsLogin(login, h) {
 			port := login.Port
@@ -105,12 +122,12 @@ func (s Step) narrows(port uint16) bool {
 }
 
 // checkSource finds nodes that could no longer fetch the documents from this host. No revert would reach them.
-func (s Step) checkSource(c *schema.Config, h contract.Host) (reasons []string) {
+func (s Step) checkSource(c *schema.Config, h hostfit.Access) (reasons []string) {
 	nodes, hasOthers := s.fetchingNodes(c, h)
 
 	for _, port := range h.SourcePorts {
 		denied := lists.First(nodes, func(a netip.Addr) bool {
-			return s.Denies(contract.Client{Address: a, Link: h.Underlay, Protocol: schema.TCP, Port: port})
+			return s.Denies(hostfit.Client{Address: a, Link: h.Underlay, Protocol: schema.TCP, Port: port})
 		})
 
 		switch {
@@ -126,7 +143,7 @@ func (s Step) checkSource(c *schema.Config, h contract.Host) (reasons []string) 
 }
 
 // fetchingNodes returns the first address of each other node, sorted. hasOthers says that some send from an unknown one, behind NAT.
-func (s Step) fetchingNodes(c *schema.Config, h contract.Host) (addresses []netip.Addr, hasOthers bool) {
+func (s Step) fetchingNodes(c *schema.Config, h hostfit.Access) (addresses []netip.Addr, hasOthers bool) {
 	byName := map[string][]netip.Addr{}
 	if len(c.Nodes) == 0 {
 		maps.Copy(byName, h.Peers)

@@ -7,7 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -35,35 +36,35 @@ func parse(t *testing.T, settings string) *schema.Config {
 }
 
 func TestLockOutIsHeldBack(t *testing.T) {
-	owner := contract.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP, Port: 2222}
+	owner := hostfit.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP, Port: 2222}
 	pushed := owner
 	pushed.Port = 0
 
-	with := func(change func(*contract.Host)) contract.Host {
-		h := contract.Host{Node: "alpha", SSHPorts: []uint16{22, 2222}, HasSSH: true}
+	with := func(change func(*hostfit.Access)) hostfit.Access {
+		h := hostfit.Access{Node: "alpha", SSHPorts: []uint16{22, 2222}, HasSSH: true}
 		change(&h)
 		return h
 	}
-	loggedIn := with(func(h *contract.Host) { h.Logins = []contract.Client{owner} })
-	hasPushed := with(func(h *contract.Host) { h.Logins = []contract.Client{pushed} })
-	other := contract.Client{Address: netip.MustParseAddr("192.0.2.9"), Link: "eth1", Protocol: schema.TCP, Port: 22}
-	cameBack := with(func(h *contract.Host) { h.Logins = []contract.Client{pushed, other} })
+	loggedIn := with(func(h *hostfit.Access) { h.Logins = []hostfit.Client{owner} })
+	hasPushed := with(func(h *hostfit.Access) { h.Logins = []hostfit.Client{pushed} })
+	other := hostfit.Client{Address: netip.MustParseAddr("192.0.2.9"), Link: "eth1", Protocol: schema.TCP, Port: 22}
+	cameBack := with(func(h *hostfit.Access) { h.Logins = []hostfit.Client{pushed, other} })
 	onOneAddress := loggedIn
 	onOneAddress.SSHAddresses = []netip.Addr{netip.MustParseAddr("100.64.0.1")}
-	blind := with(func(h *contract.Host) { h.LoginsError = "timeout" })
-	longAgo := with(func(h *contract.Host) { h.LastLogin = pushed })
-	forgetful := with(func(h *contract.Host) { h.LastLoginError = "timeout" })
-	scanned := with(func(h *contract.Host) { h.Clients = []contract.Client{owner} })
-	source := with(func(h *contract.Host) { h.SourcePorts = []uint16{9418} })
-	noSSH := contract.Host{Node: "alpha", SSHPorts: []uint16{22}}
-	unknownServer := contract.Host{Node: "alpha", SSHPorts: []uint16{22}, Clients: []contract.Client{owner}}
+	blind := with(func(h *hostfit.Access) { h.LoginsError = "timeout" })
+	longAgo := with(func(h *hostfit.Access) { h.LastLogin = pushed })
+	forgetful := with(func(h *hostfit.Access) { h.LastLoginError = "timeout" })
+	scanned := with(func(h *hostfit.Access) { h.Clients = []hostfit.Client{owner} })
+	source := with(func(h *hostfit.Access) { h.SourcePorts = []uint16{9418} })
+	noSSH := hostfit.Access{Node: "alpha", SSHPorts: []uint16{22}}
+	unknownServer := hostfit.Access{Node: "alpha", SSHPorts: []uint16{22}, Clients: []hostfit.Client{owner}}
 
 	const first, enforce, restrict = "first start", "mode: enforce", "mode: enforce, restrict: [22, 2222]"
 	const lockedOut = "lock out the SSH client 198.51.100.7"
 
 	for _, c := range []struct {
 		name, before, after string
-		host                contract.Host
+		host                hostfit.Access
 		want                string
 	}{
 		{"SSH stays open", "", enforce, loggedIn, ""},
@@ -121,8 +122,8 @@ func TestLoadBalancerOnThePortOfSSHHidesNoLockOut(t *testing.T) {
 		return c
 	}
 
-	h := contract.Host{Node: "alpha", SSHPorts: []uint16{22}, HasSSH: true}
-	h.LastLogin = contract.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP}
+	h := hostfit.Access{Node: "alpha", SSHPorts: []uint16{22}, HasSSH: true}
+	h.LastLogin = hostfit.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP}
 	const restrict = "mode: enforce, restrict: [22]"
 
 	if got := CheckHost(withGit("mode: audit"), withGit(restrict), h); !strings.Contains(got, "lock out the SSH client") {
@@ -138,7 +139,7 @@ func TestSourceOfOtherSitesIsHeldBack(t *testing.T) {
 	before.Cluster.Overlay.Mesh = true
 	after.Cluster.Overlay.Mesh = true
 
-	h := contract.Host{Node: "alpha", HasSSH: true, Learned: contract.Learned{SourcePorts: []uint16{9418}}}
+	h := hostfit.Access{Node: "alpha", HasSSH: true, Learned: hostfit.Learned{SourcePorts: []uint16{9418}}}
 	if got := CheckHost(before, after, h); !strings.Contains(got, "nodes at other sites") {
 		t.Errorf("got %q", got)
 	}
@@ -181,7 +182,7 @@ func TestEffects(t *testing.T) {
 			"info: all nodes: once enforced, it opens all ports to everybody on wg0: allow (all.yaml:2)",
 		}},
 	} {
-		var comparison contract.Comparison
+		var comparison consequence.Comparison
 		comparison.Before.Config = parse(t, c.before)
 		comparison.After.Config = parse(t, c.after)
 		compare(&comparison)
@@ -192,7 +193,8 @@ func TestEffects(t *testing.T) {
 				continue
 			}
 
-			severity := map[contract.Importance]string{contract.Outage: "harmful", contract.Topology: "warning", contract.Other: "info"}
+			severity := map[consequence.Importance]string{consequence.Outage: "harmful", consequence.Topology: "warning",
+				consequence.Other: "info"}
 			got = append(got, severity[e.Importance]+": "+strings.TrimPrefix(e.What, "firewall of "))
 		}
 		if !slices.Equal(got, c.want) {

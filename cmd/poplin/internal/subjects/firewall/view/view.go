@@ -26,7 +26,8 @@ const (
 
 // View is `poplin status ports`.
 var View = display.View{
-	Name: ReportName, Help: "what is open on all nodes: each port, its program, who may\nreach it, and who was denied",
+	Position: 1,
+	Name:     ReportName, Help: "what is open on all nodes: each port, its program, who may\nreach it, and who was denied",
 	Read: read,
 }
 

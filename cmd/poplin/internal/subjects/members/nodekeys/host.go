@@ -8,7 +8,8 @@ import (
 	"net/netip"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -27,7 +28,7 @@ func ReadDocuments(dir, stateDir string) (*schema.Config, error) {
 		err = &api.InvalidError{Diagnostics: diagnostics}
 	}
 
-	saved := revision.NewFollower(slog.New(slog.DiscardHandler), stateDir)
+	saved := revision.NewFollower(slog.New(slog.DiscardHandler), stateDir, subjects.Guards)
 	saved.Restore()
 
 	switch {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/runner"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 )
 

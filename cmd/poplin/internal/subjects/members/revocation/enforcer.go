@@ -3,7 +3,7 @@
 //	members.go    the nodes and clients that a revision admits
 //	access.go     the objects on the host that admit anybody else, and their deletion
 //	enforcer.go   when the host is checked
-//	record.go     who was revoked, and which nodes have confirmed that
+//	register.go   who was revoked, and which nodes have confirmed that
 //	saved.go      that record in the state directory
 //	status.go     what status and the other nodes learn of it
 //
@@ -22,8 +22,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/panics"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/runner"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"

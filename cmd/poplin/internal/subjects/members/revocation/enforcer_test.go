@@ -8,7 +8,8 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"
@@ -37,7 +38,7 @@ func (h *host) Apply(_ context.Context, plan reconciler.Plan, _ reconciler.State
 }
 
 func follow(t *testing.T, c *schema.Config) *revision.Follower {
-	f := revision.NewFollower(slog.New(slog.DiscardHandler), t.TempDir())
+	f := revision.NewFollower(slog.New(slog.DiscardHandler), t.TempDir(), subjects.Guards)
 	f.SetCurrent(&revision.Revision{Config: c})
 	return f
 }

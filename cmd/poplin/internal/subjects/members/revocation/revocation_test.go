@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/peerlist"
@@ -172,7 +173,7 @@ func TestCompatibleMembersDigest(t *testing.T) {
 
 func TestCompatibleStateVersion5(t *testing.T) {
 	const dir = "../../../compat/testdata/state-5"
-	s, err := Restore("a", revision.NewFollower(slog.New(slog.DiscardHandler), dir), durable.OpenSpool(dir, ""))
+	s, err := Restore("a", revision.NewFollower(slog.New(slog.DiscardHandler), dir, subjects.Guards), durable.OpenSpool(dir, ""))
 
 	const want = "[{{default/ada izS9kWupCF5JzirAykfmqQ3LvoGB8t1BwgQMUouVjhE= vps} " +
 		"uB3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE= 2026-12-29 12:00:00 +0000 UTC [vps]}]"

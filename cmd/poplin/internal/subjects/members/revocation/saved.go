@@ -4,8 +4,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 

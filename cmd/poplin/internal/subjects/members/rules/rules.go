@@ -5,19 +5,21 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Rules are those of clients.
-var Rules = contract.Rules{Compare: map[contract.Section]func(*contract.Comparison){contract.Pods: compareClients}}
+// Plan adds to plans.
+var Plan = consequence.Rules{
+	Compare: map[consequence.Section]func(*consequence.Comparison){consequence.Pods: compareClients},
+}
 
 // compareClients finds WireGuard clients that gain or lose access. A commit does not reach the files that they have.
-func compareClients(c *contract.Comparison) {
+func compareClients(c *consequence.Comparison) {
 	before, after := c.Before.Config, c.After.Config
 
 	for was, now := range changes.Pairs(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
@@ -26,10 +28,10 @@ func compareClients(c *contract.Comparison) {
 		}
 
 		if was != nil && was.IsClient() {
-			c.Add(contract.Outage, "the key of client %s is revoked at once, and no rollback undoes that", was.Meta.Name)
+			c.Add(consequence.Outage, "the key of client %s is revoked at once, and no rollback undoes that", was.Meta.Name)
 		}
 		if now != nil && now.IsClient() {
-			c.Add(contract.Topology, "client %s may connect to UDP port %d of %s; %s",
+			c.Add(consequence.Topology, "client %s may connect to UDP port %d of %s; %s",
 				now.Meta.Name, after.Cluster.Overlay.WireGuardPort(), now.NodeName, access.EgressLimits(after, now))
 		}
 	}
@@ -44,7 +46,8 @@ func compareClients(c *contract.Comparison) {
 	for _, p := range after.Pods {
 		if was := earlier[p.ClientKey]; was != nil {
 			if lines := outdatedLines(before, after, was, p); len(lines) > 0 {
-				c.Add(contract.Outage, "the file of client %s needs another %s; `poplin client show` prints it", p.Meta.Name, record.JoinNames(lines))
+				c.Add(consequence.Outage, "the file of client %s needs another %s; `poplin client show` prints it", p.Meta.Name,
+					record.JoinNames(lines))
 			}
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -49,7 +48,7 @@ func isNode(s api.Status, name string) bool {
 func whyNotRevoked(s api.Status, who string) string {
 	switch {
 	case s.Rejected != nil:
-		return fmt.Sprintf("revision %s is rejected: %s", s.Rejected.Revision, revision.FirstError(s.Rejected.Diagnostics))
+		return fmt.Sprintf("revision %s is rejected: %s", s.Rejected.Revision, s.Rejected.Diagnostics.FirstError())
 	case s.HeldBack != nil:
 		return fmt.Sprintf("revision %s is held back: %s", s.HeldBack.Revision, s.HeldBack.Reason)
 	case isNode(s, who):

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 )
 
 const (
@@ -77,7 +77,7 @@ func usable(answer []netip.Addr) []netip.Addr {
 }
 
 // Preview resolves the names that the inputs of a plan lack, as the daemon will. It returns a note for each that fails.
-func Preview(ctx context.Context, in *planner.Inputs) (notes []string) {
+func Preview(ctx context.Context, in *round.Inputs) (notes []string) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 

@@ -14,8 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -69,20 +68,20 @@ func Open(spool *durable.Spool, log *slog.Logger) *Resolver {
 	return r
 }
 
-// Addresses returns planner.Inputs.NodeNames. The caller must not change the result.
+// Addresses returns round.Inputs.NodeNames. The caller must not change the result.
 func (r *Resolver) Addresses() map[string][]netip.Addr {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.addresses
 }
 
-func namedPeers(in planner.Inputs) []*schema.Node {
+func namedPeers(in round.Inputs) []*schema.Node {
 	isNamedPeer := func(n *schema.Node) bool { return n.AdvertiseName != "" && n.Meta.Name.Name != in.Node }
 	return lists.Filter(in.Revision.Config.Nodes, isNamedPeer)
 }
 
 // Prepare takes the names from the documents of a round.
-func (r *Resolver) Prepare(in planner.Inputs, _ planner.Result) {
+func (r *Resolver) Prepare(in round.Inputs, _ round.Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -216,7 +215,7 @@ func (r *Resolver) record(name string, found []netip.Addr, err error) bool {
 }
 
 // Problems reports the names whose last lookup has failed.
-func (r *Resolver) Problems(rounds.Snapshot) []record.Problem {
+func (r *Resolver) Problems(round.Snapshot) []record.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

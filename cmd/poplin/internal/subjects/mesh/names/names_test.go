@@ -13,9 +13,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
@@ -59,7 +58,7 @@ func TestResolverFollowsAName(t *testing.T) {
 		r.lookup = w.lookup
 		go func() { _ = r.Run(t.Context(), Peers{w.isReached, w.sessions}, func() {}) }()
 
-		in := planner.Inputs{Revision: &revision.Revision{Config: &schema.Config{}}}
+		in := round.Inputs{Revision: &revision.Revision{Config: &schema.Config{}}}
 		in.Node = "self"
 		in.Revision.Config.Nodes = []*schema.Node{{AdvertiseName: name, PublicKey: "key"}}
 
@@ -79,14 +78,14 @@ func TestResolverFollowsAName(t *testing.T) {
 		} {
 			w.answers.Store([2]string{step.a, step.aaaa})
 			w.isSilent.Store(step.isSilent)
-			r.Prepare(in, planner.Result{})
+			r.Prepare(in, round.Result{})
 
 			<-time.After(10 * time.Second) // of the test's clock
 			synctest.Wait()
 
 			got := fmt.Sprint(r.Addresses()[name])
 			saved := fmt.Sprint(open(dir).Addresses()[name])
-			if problems := r.Problems(rounds.Snapshot{}); got != step.want || saved != got || len(problems) != step.problems {
+			if problems := r.Problems(round.Snapshot{}); got != step.want || saved != got || len(problems) != step.problems {
 				t.Fatalf("%+v: got %s, saved %s, %v", step, got, saved, problems)
 			}
 		}

@@ -4,21 +4,27 @@ package rules
 import (
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// Rules are those of a mesh.
-var Rules = contract.Rules{
-	CheckLosses: checkRelays,
-	Compare:     map[contract.Section]func(*contract.Comparison){contract.Nodes: compareRelays},
+// Guards decide about a revision.
+var Guards = guard.Rules{
+	Guards: []guard.Guard{{Kind: guard.Loss, Check: checkRelays}},
+}
+
+// Plan adds to plans.
+var Plan = consequence.Rules{
+	Compare: map[consequence.Section]func(*consequence.Comparison){consequence.Nodes: compareRelays},
 }
 
 // checkRelays returns a reason if a revision leaves a node that nobody can find, unless it does so by revoking the last relay.
-func checkRelays(before, after *schema.Config, isRevert bool) string {
-	if isRevert || len(after.Relays()) > 0 {
+func checkRelays(step guard.Step) string {
+	before, after := step.Before, step.After
+	if step.IsRevert || len(after.Relays()) > 0 {
 		return ""
 	}
 
@@ -38,7 +44,7 @@ func checkRelays(before, after *schema.Config, isRevert bool) string {
 }
 
 // compareRelays finds changes of the relays of a mesh.
-func compareRelays(c *contract.Comparison) {
+func compareRelays(c *consequence.Comparison) {
 	before, after := c.Before.Config, c.After.Config
 
 	was, now := before.Relays(), after.Relays()
@@ -47,14 +53,14 @@ func compareRelays(c *contract.Comparison) {
 	}
 
 	if len(was) > 0 && len(now) == 0 {
-		c.Add(contract.Outage, "the last relay goes (%s): nodes without a direct path lose each other", record.JoinNames(was))
+		c.Add(consequence.Outage, "the last relay goes (%s): nodes without a direct path lose each other", record.JoinNames(was))
 		return
 	}
 
 	for _, name := range lists.Without(now, was) {
-		c.Add(contract.Topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
+		c.Add(consequence.Topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
 	}
 	for _, name := range lists.Without(was, now) {
-		c.Add(contract.Topology, "%s is no longer a relay: its paths move to %s", name, record.JoinNames(now))
+		c.Add(consequence.Topology, "%s is no longer a relay: its paths move to %s", name, record.JoinNames(now))
 	}
 }

@@ -4,16 +4,23 @@ package rules
 import (
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Rules are those of NetworkPolicy.
-var Rules = contract.Rules{
+// Guards decide about a revision.
+var Guards = guard.Rules{
 	CountRemoved: countRemoved,
-	Compare:      map[contract.Section]func(*contract.Comparison){contract.Workloads: compareAccess},
+}
+
+// Plan adds to plans.
+var Plan = consequence.Rules{
+	Compare:           map[consequence.Section]func(*consequence.Comparison){consequence.Workloads: compareAccess},
+	NoteWithoutDaemon: noteOpenConnections,
 }
 
 // countRemoved counts the removed policies and Namespaces. Turning policies off removes no document.
@@ -32,7 +39,7 @@ func countRemoved(before, after *schema.Config) int {
 }
 
 // compareAccess finds who gains or loses access because of NetworkPolicy.
-func compareAccess(c *contract.Comparison) {
+func compareAccess(c *consequence.Comparison) {
 	before, after := c.Before.Config, c.After.Config
 
 	if !after.PolicyMode().Active() {
@@ -56,11 +63,11 @@ func compareAccess(c *contract.Comparison) {
 	}
 
 	for _, change := range found {
-		level := contract.Topology
+		level := consequence.Topology
 		if change.IsLoss {
-			level = contract.Outage
+			level = consequence.Outage
 		}
-		c.Found = append(c.Found, contract.Effect{What: change.What, Access: string(change.Kind), Omitted: change.Omitted, Importance: level})
+		c.Append(level, api.Consequence{What: change.What, Access: string(change.Kind), Omitted: change.Omitted})
 	}
 
 	if len(found) == 0 && len(changes.Policies(before, after)) == 0 {
@@ -73,12 +80,20 @@ func compareAccess(c *contract.Comparison) {
 			partial = append(partial, p.Meta.Name.String())
 		}
 	}
-	c.AddNames(contract.Topology, "containers whose nodes have not published all labels, so that their access may differ: %d", partial)
+	c.AddNames(consequence.Topology, "containers whose nodes have not published all labels, so that their access may differ: %d", partial)
 }
 
 // compareUnreadPolicies says that policies come or go although nodes do not read them.
-func compareUnreadPolicies(c *contract.Comparison, before, after *schema.Config) {
+func compareUnreadPolicies(c *consequence.Comparison, before, after *schema.Config) {
 	if was, now := before.UnreadPolicies()+len(before.Policies), after.UnreadPolicies(); was != now {
-		c.Add(contract.Other, "NetworkPolicies: %d instead of %d, without effect, because nodes do not read them", now, was)
+		c.Add(consequence.Other, "NetworkPolicies: %d instead of %d, without effect, because nodes do not read them", now, was)
 	}
+}
+
+// noteOpenConnections implements consequence.Rules.NoteWithoutDaemon.
+func noteOpenConnections(_, _ *schema.Config, found []api.Consequence) string {
+	if !slices.ContainsFunc(found, func(c api.Consequence) bool { return c.Access == "lost" }) {
+		return ""
+	}
+	return "only a running daemon lists the open connections that the policies would deny"
 }

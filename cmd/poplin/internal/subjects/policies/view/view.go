@@ -20,7 +20,8 @@ const shownDenials = 100
 
 // View is `poplin status policies`.
 var View = display.View{
-	Name: "policies", Help: "the NetworkPolicies, what they denied on all nodes, and the\nopen connections that they would deny",
+	Position: 2,
+	Name:     "policies", Help: "the NetworkPolicies, what they denied on all nodes, and the\nopen connections that they would deny",
 	Read: readPolicies,
 }
 

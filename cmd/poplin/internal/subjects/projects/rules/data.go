@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/places"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"

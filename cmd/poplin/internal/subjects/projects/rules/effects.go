@@ -9,24 +9,25 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/places"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // compareProjects compares the documents of Projects. Their files are no part of a revision.
-func compareProjects(c *contract.Comparison) {
+func compareProjects(c *consequence.Comparison) {
 	for _, pair := range Pairs(c.Before.Config.Projects, c.After.Config.Projects) {
 		e := effects{Comparison: c, Pair: pair}
 
 		switch was, now := pair.Was, pair.Now; {
 		case was == nil:
-			e.add(contract.Other, "added", now.Nodes, "")
+			e.add(consequence.Other, "added", now.Nodes, "")
 		case now == nil && len(was.Nodes) == 0:
-			e.add(contract.Outage, "removed", was.Nodes, "")
+			e.add(consequence.Outage, "removed", was.Nodes, "")
 		case now == nil:
-			e.add(contract.Outage, "removed", was.Nodes, "; its containers stop, and its data stays")
+			e.add(consequence.Outage, "removed", was.Nodes, "; its containers stop, and its data stays")
 		default:
 			e.compareNodes()
 			e.compareNames()
@@ -38,18 +39,18 @@ func compareProjects(c *contract.Comparison) {
 
 // effects collects the effects on one Project.
 type effects struct {
-	*contract.Comparison
+	*consequence.Comparison
 	Pair
 }
 
-func (e effects) add(i contract.Importance, action string, nodes []string, detail string) {
+func (e effects) add(i consequence.Importance, action string, nodes []string, detail string) {
 	project := cmp.Or(e.Now, e.Was)
 	if action == "removed" {
 		project = e.Was
 	}
 
-	e.Add(i, "%s", Describe(project, action, nodes, detail))
-	e.Found[len(e.Found)-1].Project = &contract.ProjectChange{Name: project.Meta.Name.String(), Action: action, Nodes: nodes}
+	change := &api.ProjectChange{Name: project.Meta.Name.String(), Action: action, Nodes: nodes}
+	e.Append(i, api.Consequence{What: Describe(project, action, nodes, detail), Project: change})
 }
 
 // Describe returns the text of an effect on a Project.
@@ -62,33 +63,33 @@ func (e effects) compareNodes() {
 
 	switch {
 	case e.isMove():
-		e.add(contract.Outage, "removed", lost, e.moveDetail())
-		e.add(contract.Other, "added", gained, "")
+		e.add(consequence.Outage, "removed", lost, e.moveDetail())
+		e.add(consequence.Other, "added", gained, "")
 		return
 	case len(lost) > 0:
-		e.add(contract.Outage, "removed", lost, "; its data stays there")
+		e.add(consequence.Outage, "removed", lost, "; its data stays there")
 	}
 
 	switch {
 	case len(gained) > 0 && len(lost) > 0:
-		e.add(contract.Other, "added", gained, "")
+		e.add(consequence.Other, "added", gained, "")
 	case len(gained) > 0:
-		e.add(contract.Other, "added", gained, ", without the data of other nodes, unless a move or an import brings it")
+		e.add(consequence.Other, "added", gained, ", without the data of other nodes, unless a move or an import brings it")
 	}
 }
 
 func (e effects) compareNames() {
 	if e.HasNewComposeName() {
-		e.add(contract.Outage, "renamed", e.Nodes(), e.RenameDetail(nil))
+		e.add(consequence.Outage, "renamed", e.Nodes(), e.RenameDetail(nil))
 		return
 	}
 
 	if e.Was.Meta.Name != e.Now.Meta.Name {
-		e.add(contract.Topology, "renamed", e.Nodes(),
+		e.add(consequence.Topology, "renamed", e.Nodes(),
 			fmt.Sprintf(" from %s; it keeps the compose name %s, to which its data belongs", e.Was.Meta.Name, e.Now.NameOnHost()))
 	}
 	if from, to := workingDir(e.Was), workingDir(e.Now); from != to {
-		e.add(contract.Outage, "changed", e.Nodes(), ": its relative paths move from "+from+" to "+to+
+		e.add(consequence.Outage, "changed", e.Nodes(), ": its relative paths move from "+from+" to "+to+
 			"; data and .env do not follow, and hosts refuse the change if a service would lack its data")
 	}
 }
@@ -96,11 +97,11 @@ func (e effects) compareNames() {
 func (e effects) compareFields() {
 	switch fields := changedProjectFields(e.Was, e.Now); {
 	case len(fields) > 0:
-		e.add(contract.Topology, "changed", e.keptNodes(), ": "+strings.Join(fields, ", "))
+		e.add(consequence.Topology, "changed", e.keptNodes(), ": "+strings.Join(fields, ", "))
 	case !maps.Equal(e.Was.Meta.Labels, e.Now.Meta.Labels):
-		e.add(contract.Other, "changed", e.keptNodes(), ": metadata.labels, which restart nothing")
+		e.add(consequence.Other, "changed", e.keptNodes(), ": metadata.labels, which restart nothing")
 	case !maps.Equal(e.Was.Meta.Annotations, e.Now.Meta.Annotations) && len(e.newlyLeftBehind()) == 0:
-		e.add(contract.Other, "changed", e.keptNodes(), ": metadata.annotations, which restart nothing")
+		e.add(consequence.Other, "changed", e.keptNodes(), ": metadata.annotations, which restart nothing")
 	}
 }
 
@@ -115,7 +116,7 @@ func (e effects) compareLeftBehind() {
 	}
 
 	for _, place := range lists.Without(e.newlyLeftBehind(), named) {
-		e.add(contract.Outage, "changed", e.Now.Nodes, LeftBehindDetail(place))
+		e.add(consequence.Outage, "changed", e.Now.Nodes, LeftBehindDetail(place))
 	}
 }
 

@@ -7,29 +7,34 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// Rules are those of Projects.
-var Rules = contract.Rules{
-	CheckLimit:  checkProjects,
-	CheckLosses: checkIgnoredProjects,
+// Guards decide about a revision.
+var Guards = guard.Rules{
+	Guards: []guard.Guard{{Kind: guard.Limit, Check: checkProjects}, {Kind: guard.Loss, Check: checkIgnoredProjects}},
 	CountRemoved: func(before, after *schema.Config) int {
 		removed, _ := countLostProjects(before, after)
 		return removed
 	},
-	Compare: map[contract.Section]func(*contract.Comparison){contract.Workloads: compareProjects},
+}
+
+// Plan adds to plans.
+var Plan = consequence.Rules{
+	Compare: map[consequence.Section]func(*consequence.Comparison){consequence.Workloads: compareProjects},
 }
 
 // checkProjects returns a reason if too many Projects leave their data behind, as after an edit of a Node's labels.
 // It is apart from the limit for documents, because it is no sign of lost documents, and so must not delay a revocation.
 // In a revert, removed documents do not count.
-func checkProjects(before, after *schema.Config, isRevert bool) string {
+func checkProjects(step guard.Step) string {
+	before, after := step.Before, step.After
 	removed, lost := countLostProjects(before, after)
-	if !isRevert {
+	if !step.IsRevert {
 		lost += removed
 	}
 
@@ -42,7 +47,8 @@ func checkProjects(before, after *schema.Config, isRevert bool) string {
 
 // checkIgnoredProjects returns a reason if a Project disappears because its kind or apiVersion may be mistyped.
 // The parser ignores such a document instead of refusing the tree.
-func checkIgnoredProjects(before, after *schema.Config, _ bool) string {
+func checkIgnoredProjects(step guard.Step) string {
+	before, after := step.Before, step.After
 	if removed, _ := countLostProjects(before, after); removed == 0 {
 		return ""
 	}

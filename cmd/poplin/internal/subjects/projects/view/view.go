@@ -10,15 +10,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // View is `poplin status projects`.
 var View = display.View{
-	Name: "projects", Help: "the compose projects of all nodes: state, images and errors",
+	Position: 4,
+	Name:     "projects", Help: "the compose projects of all nodes: state, images and errors",
 	Read: readProjects, Interval: 500 * time.Millisecond, CheckWith: "poplin wait deployed",
 }
 

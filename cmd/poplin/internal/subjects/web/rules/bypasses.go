@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -32,7 +32,7 @@ func (index bypassIndex) has(b schema.RouteBypass, matches func(schema.RouteBypa
 
 // compareBypasses finds the paths of backends that a route begins to reach without a restriction, and those that it begins or
 // ceases to close. It returns the routeText of the routes with a bypass.
-func compareBypasses(c *contract.Comparison, before, after *schema.Config) map[string]bool {
+func compareBypasses(c *consequence.Comparison, before, after *schema.Config) map[string]bool {
 	earlier, later := indexBypasses(before), indexBypasses(after)
 
 	// Two patterns have many paths in common. Where these are closed, one stands for all.
@@ -50,7 +50,8 @@ func compareBypasses(c *contract.Comparison, before, after *schema.Config) map[s
 
 		isNew := !earlier.has(b, func(old schema.RouteBypass) bool { return old.Lacks == b.Lacks && old.IsClosed == b.IsClosed })
 		if isNew && (!b.IsClosed || isFirst(b)) {
-			c.Add(contract.HarmfulIf(!b.IsIntended), "%s%s", b, contract.Either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
+			c.Add(consequence.HarmfulIf(!b.IsIntended), "%s%s", b,
+				consequence.Either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
 		}
 	}
 
@@ -71,7 +72,7 @@ func compareBypasses(c *contract.Comparison, before, after *schema.Config) map[s
 		}
 
 		if !later.has(b, func(schema.RouteBypass) bool { return true }) && isFirst(b) {
-			c.Add(contract.Outage, "%s serves %s of %s to all clients, because %s no longer protects it",
+			c.Add(consequence.Outage, "%s serves %s of %s to all clients, because %s no longer protects it",
 				routeText(now), schema.Printable(b.Path), now.Application, b.Guard.URL())
 		}
 	}

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -15,12 +16,12 @@ import (
 // setting is a field below spec of the Cluster.
 type setting struct {
 	name, value string
-	importance  contract.Importance
+	importance  consequence.Importance
 	effect      string // of changing the field to this value
 }
 
 // compareSettings says what each changed setting of spec.ingress means.
-func compareSettings(c *contract.Comparison) {
+func compareSettings(c *consequence.Comparison) {
 	before, after := &c.Before.Config.Cluster.Ingress, &c.After.Config.Cluster.Ingress
 	old := ingressSettings(before, after)
 
@@ -29,16 +30,16 @@ func compareSettings(c *contract.Comparison) {
 			continue
 		}
 		if harmsSites(s.name, c.Before.Config, c.After.Config) {
-			s.importance = contract.Outage
+			s.importance = consequence.Outage
 		}
-		c.AddSetting(contract.Effect{Importance: s.importance, Setting: s.name, Before: old[i].value, After: s.value, What: s.effect})
+		c.AddSetting(s.importance, api.Consequence{Setting: s.name, Before: old[i].value, After: s.value, What: s.effect})
 	}
 }
 
 // ingressSettings lists the settings in spec.ingress. Of the classes, it has those that another revision has too, by name.
 func ingressSettings(s, another *schema.IngressSettings) []setting {
 	var names []string
-	defaultClass := contract.Unset
+	defaultClass := consequence.Unset
 	for _, class := range s.Classes {
 		names = append(names, class.Name)
 		if class.Default {
@@ -48,17 +49,19 @@ func ingressSettings(s, another *schema.IngressSettings) []setting {
 	slices.Sort(names)
 
 	out := []setting{
-		{"ingress.classes", cmp.Or(strings.Join(names, ", "), contract.Unset), contract.Topology, contract.Either(len(names) > 0,
+		{"ingress.classes", cmp.Or(strings.Join(names, ", "), consequence.Unset), consequence.Topology, consequence.Either(len(names) > 0,
 			"the Ingresses of these classes are served", "no Ingress is served")},
-		{"ingress.classes.default", defaultClass, contract.Topology, contract.Either(defaultClass != contract.Unset,
+		{"ingress.classes.default", defaultClass, consequence.Topology, consequence.Either(defaultClass != consequence.Unset,
 			"this class serves the Ingresses that name none", "Ingresses that name no class are not served")},
-		{"ingress.acme.server", cmp.Or(s.ACMEServer, contract.Unset), contract.Topology, contract.Either(s.ACMEServer != "",
-			"proxies order certificates from this server"+contract.Either(another.ACMEServer != "", ", which replace the present ones", ""),
+		{"ingress.acme.server", cmp.Or(s.ACMEServer, consequence.Unset), consequence.Topology, consequence.Either(s.ACMEServer != "",
+			"proxies order certificates from this server"+
+				consequence.Either(another.ACMEServer != "", ", which replace the present ones", ""),
 			"certificates are neither ordered nor renewed")},
-		{"ingress.acme.email", cmp.Or(s.ACMEEmail, contract.Unset), contract.Other, contract.Either(s.ACMEEmail != "",
+		{"ingress.acme.email", cmp.Or(s.ACMEEmail, consequence.Unset), consequence.Other, consequence.Either(s.ACMEEmail != "",
 			"the certificate authority gets this contact address", "the certificate authority gets no contact address")},
-		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), contract.Unset), contract.Topology, contract.Either(s.ACMEServer != "",
-			"proxies replace all ordered certificates and their keys, unless the value was in use before", "no certificate is ordered")},
+		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), consequence.Unset), consequence.Topology,
+			consequence.Either(s.ACMEServer != "",
+				"proxies replace all ordered certificates and their keys, unless the value was in use before", "no certificate is ordered")},
 	}
 
 	for _, name := range names {
@@ -100,35 +103,36 @@ func classSettings(class *schema.IngressClass) []setting {
 	}
 
 	return []setting{
-		{prefix + "challenge", string(class.Challenge), contract.Topology, challenges[class.Challenge]},
-		{prefix + "trustedProxies", contract.ListText(class.TrustedProxies), contract.Topology, contract.Either(len(class.TrustedProxies) > 0,
-			"these clients may name another client's address, also for source ranges", "no client's X-Forwarded-* headers are believed")},
-		{prefix + "proxyProtocol", fmt.Sprint(class.ProxyProtocol), contract.Topology, contract.Either(class.ProxyProtocol,
+		{prefix + "challenge", string(class.Challenge), consequence.Topology, challenges[class.Challenge]},
+		{prefix + "trustedProxies", consequence.ListText(class.TrustedProxies), consequence.Topology,
+			consequence.Either(len(class.TrustedProxies) > 0,
+				"these clients may name another client's address, also for source ranges", "no client's X-Forwarded-* headers are believed")},
+		{prefix + "proxyProtocol", fmt.Sprint(class.ProxyProtocol), consequence.Topology, consequence.Either(class.ProxyProtocol,
 			"trustedProxies may name the client by the PROXY protocol",
 			"connections that begin with a header of the PROXY protocol fail")},
-		{prefix + "nodeClients", fmt.Sprint(class.NodeClients), contract.Topology, contract.Either(class.NodeClients,
+		{prefix + "nodeClients", fmt.Sprint(class.NodeClients), consequence.Topology, consequence.Either(class.NodeClients,
 			"source ranges and trustedProxies that contain a node admit it and its pods",
 			"nodes get 403 from all routes with source ranges, and are no trusted proxies")},
-		{prefix + "accessLog", fmt.Sprint(class.AccessLog), contract.Other, contract.Either(class.AccessLog,
+		{prefix + "accessLog", fmt.Sprint(class.AccessLog), consequence.Other, consequence.Either(class.AccessLog,
 			"proxies log each request with the client's address", "proxies log no requests")},
 	}
 }
 
 // compareProxies finds the nodes that gain or lose the proxy of a class.
-func compareProxies(c *contract.Comparison, before, after *schema.Config) {
+func compareProxies(c *consequence.Comparison, before, after *schema.Config) {
 	was, now := proxyNodes(before), proxyNodes(after)
 
 	for _, class := range after.Cluster.Ingress.Classes {
 		name := class.Name
 		if lost := lists.Without(was[name], now[name]); len(lost) > 0 {
-			c.Add(contract.Outage, "the routes of the class %s are no longer served on %s", name, record.JoinNames(lost))
+			c.Add(consequence.Outage, "the routes of the class %s are no longer served on %s", name, record.JoinNames(lost))
 		}
 		if gained := lists.Without(now[name], was[name]); len(gained) > 0 {
-			c.Add(contract.Topology, "the routes of the class %s are now served on %s", name, record.JoinNames(gained))
+			c.Add(consequence.Topology, "the routes of the class %s are now served on %s", name, record.JoinNames(gained))
 		}
 
 		if len(now[name]) == 0 && before.Cluster.Ingress.Class(name) == nil {
-			c.Add(contract.Topology, "the class %s has no proxy, so its routes are not served", name)
+			c.Add(consequence.Topology, "the class %s has no proxy, so its routes are not served", name)
 		}
 	}
 }
@@ -149,24 +153,24 @@ func proxyNodes(c *schema.Config) map[string][]string {
 }
 
 // compareCertificates finds the names that get a certificate, get it in another way, or no longer need one.
-func compareCertificates(c *contract.Comparison, before, after *schema.Config) {
+func compareCertificates(c *consequence.Comparison, before, after *schema.Config) {
 	for _, now := range after.Certificates {
 		source := certificateSource(after, now)
 
 		switch i, found := slices.BinarySearchFunc(before.Certificates, now, schema.RouteCertificate.Compare); {
 		case found && certificateSource(before, before.Certificates[i]) == source:
 		case source == "":
-			c.Add(contract.Degraded, "%s (class %s) gets no certificate: none is ordered, and it has no secretName", now.Name, now.Class)
+			c.Add(consequence.Degraded, "%s (class %s) gets no certificate: none is ordered, and it has no secretName", now.Name, now.Class)
 		case found:
-			c.Add(contract.Topology, "the certificate for %s (class %s) is now %s", now.Name, now.Class, source)
+			c.Add(consequence.Topology, "the certificate for %s (class %s) is now %s", now.Name, now.Class, source)
 		default:
-			c.Add(contract.Other, "a certificate for %s (class %s) is %s", now.Name, now.Class, source)
+			c.Add(consequence.Other, "a certificate for %s (class %s) is %s", now.Name, now.Class, source)
 		}
 	}
 
 	for _, was := range before.Certificates {
 		if _, found := slices.BinarySearchFunc(after.Certificates, was, schema.RouteCertificate.Compare); !found {
-			c.Add(contract.Other, "the certificate for %s (class %s) is no longer used", was.Name, was.Class)
+			c.Add(consequence.Other, "the certificate for %s (class %s) is no longer used", was.Name, was.Class)
 		}
 	}
 }

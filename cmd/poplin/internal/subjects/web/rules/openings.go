@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/router"

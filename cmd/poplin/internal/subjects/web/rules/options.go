@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -20,8 +20,8 @@ func destinationText(r *schema.Route) string {
 	}
 
 	b := r.Backend
-	text := ingress.BackendName(b) + contract.Either(b.ExternalName == "", "", " at "+b.ExternalName)
-	text += contract.Either(b.Protocol == schema.BackendHTTP, "", " with "+string(b.Protocol))
+	text := ingress.BackendName(b) + consequence.Either(b.ExternalName == "", "", " at "+b.ExternalName)
+	text += consequence.Either(b.Protocol == schema.BackendHTTP, "", " with "+string(b.Protocol))
 	return strings.TrimSpace(text + " " + ingress.DescribeTarget(r.Options))
 }
 
@@ -29,15 +29,15 @@ func destinationText(r *schema.Route) string {
 func clientsText(r *schema.Route) string {
 	names := func(list string) string { return record.JoinNames(strings.Split(list, ", ")) }
 
-	text := contract.Either(len(r.Allow) > 0, names(contract.ListText(r.Allow)),
-		contract.Either(r.Options.HasLogin(), "clients", "all clients"))
-	text += contract.Either(len(r.Deny) > 0, " except "+names(contract.ListText(r.Deny)), "")
-	return text + contract.Either(r.Options.HasLogin(), " with "+ingress.DescribeLogins(r.Options), "")
+	text := consequence.Either(len(r.Allow) > 0, names(consequence.ListText(r.Allow)),
+		consequence.Either(r.Options.HasLogin(), "clients", "all clients"))
+	text += consequence.Either(len(r.Deny) > 0, " except "+names(consequence.ListText(r.Deny)), "")
+	return text + consequence.Either(r.Options.HasLogin(), " with "+ingress.DescribeLogins(r.Options), "")
 }
 
 // admissionText describes a change of who may use a route.
 func admissionText(was, now *schema.Route) string {
-	before, after := contract.Either(was.Guarded, "none", clientsText(was)), clientsText(now)
+	before, after := consequence.Either(was.Guarded, "none", clientsText(was)), clientsText(now)
 	if before == after && !haveSameLogins(was, now) {
 		return "asks its login server in another way, which may admit other clients"
 	}
@@ -53,21 +53,22 @@ func rateText(r *schema.Route) string {
 }
 
 // compareOptions describes the changes of a route's options that concern neither its clients nor its destination.
-func compareOptions(c *contract.Comparison, was, now *schema.Route) {
+func compareOptions(c *consequence.Comparison, was, now *schema.Route) {
 	name := routeText(now)
 	if rateText(was) != rateText(now) {
-		c.Add(contract.Topology, "%s has %s instead of %s", name, rateText(now), rateText(was))
+		c.Add(consequence.Topology, "%s has %s instead of %s", name, rateText(now), rateText(was))
 	}
 
 	if prefix := now.Options.ForwardedPrefix; prefix != was.Options.ForwardedPrefix {
-		c.Add(contract.Topology, "%s sends %s", name, contract.Either(prefix == "", "no X-Forwarded-Prefix", "X-Forwarded-Prefix: "+prefix))
+		c.Add(consequence.Topology, "%s sends %s", name,
+			consequence.Either(prefix == "", "no X-Forwarded-Prefix", "X-Forwarded-Prefix: "+prefix))
 	}
 
 	compareExtras(c, was, now)
 
 	// Clients can send a header that is no longer named.
 	if a, b := was.Options.Password, now.Options.Password; a != nil && b != nil && a.UserHeader != b.UserHeader {
-		c.Add(contract.HarmfulIf(a.UserHeader != ""), "%s names the user of its password in %s instead of %s", name,
+		c.Add(consequence.HarmfulIf(a.UserHeader != ""), "%s names the user of its password in %s instead of %s", name,
 			cmp.Or(b.UserHeader, "no header"), cmp.Or(a.UserHeader, "no header"))
 	}
 
@@ -77,49 +78,49 @@ func compareOptions(c *contract.Comparison, was, now *schema.Route) {
 	}
 
 	if a.Server == b.Server && hasEndpoints(c.Before, a.Server) && !hasEndpoints(c.After, b.Server) {
-		c.Add(contract.Outage, "%s is closed, because its login server loses all its endpoints", name)
+		c.Add(consequence.Outage, "%s is closed, because its login server loses all its endpoints", name)
 	}
 	if a.SignIn != b.SignIn {
-		c.Add(contract.HarmfulIf(b.SignIn == ""), "%s has %s", name,
-			contract.Either(b.SignIn == "", "no sign-in page", "the sign-in page "+b.SignIn))
+		c.Add(consequence.HarmfulIf(b.SignIn == ""), "%s has %s", name,
+			consequence.Either(b.SignIn == "", "no sign-in page", "the sign-in page "+b.SignIn))
 	}
 
 	// Clients can send a header that is no longer listed.
 	if !slices.Equal(a.Identity, b.Identity) {
 		losesOne := slices.ContainsFunc(a.Identity, func(header string) bool { return !slices.Contains(b.Identity, header) })
 		text := func(headers []string) string { return cmp.Or(strings.Join(headers, ", "), "no header") }
-		c.Add(contract.HarmfulIf(losesOne), "%s takes %s from its login server instead of %s", name, text(b.Identity), text(a.Identity))
+		c.Add(consequence.HarmfulIf(losesOne), "%s takes %s from its login server instead of %s", name, text(b.Identity), text(a.Identity))
 	}
 }
 
 // compareExtras describes the changes of CORS, of affinity and of the backend's redirects.
-func compareExtras(c *contract.Comparison, was, now *schema.Route) {
+func compareExtras(c *consequence.Comparison, was, now *schema.Route) {
 	name := routeText(now)
 
 	if a, b := was.Extras.CORS, now.Extras.CORS; corsText(a) != corsText(b) {
 		isNew := func(origin string) bool { return a == nil || !slices.Contains(a.Origins, origin) }
 		opens := b != nil && now.IsRestricted() && slices.ContainsFunc(b.Origins, isNew)
-		c.Add(contract.HarmfulIf(opens), "%s allows requests from %s instead of %s", name, corsText(b), corsText(a))
+		c.Add(consequence.HarmfulIf(opens), "%s allows requests from %s instead of %s", name, corsText(b), corsText(a))
 	} else if !reflect.DeepEqual(a, b) {
-		c.Add(contract.Topology, "%s has new settings for requests from %s", name, corsText(b))
+		c.Add(consequence.Topology, "%s has new settings for requests from %s", name, corsText(b))
 	}
 
 	switch a, b := was.Extras.Affinity, now.Extras.Affinity; {
 	case reflect.DeepEqual(a, b):
 	case b == nil:
-		c.Add(contract.Topology, "%s no longer keeps visitors at one endpoint", name)
+		c.Add(consequence.Topology, "%s no longer keeps visitors at one endpoint", name)
 	case a == nil:
-		c.Add(contract.Topology, "%s keeps visitors at one endpoint, with the cookie %s", name, b.Name)
+		c.Add(consequence.Topology, "%s keeps visitors at one endpoint, with the cookie %s", name, b.Name)
 	default:
-		c.Add(contract.Topology, "%s has new settings for its cookie %s", name, b.Name)
+		c.Add(consequence.Topology, "%s has new settings for its cookie %s", name, b.Name)
 	}
 
 	switch a, b := was.Extras.ProxyRedirect, now.Extras.ProxyRedirect; {
 	case reflect.DeepEqual(a, b):
 	case b == nil:
-		c.Add(contract.Topology, "%s no longer changes the redirects of its backend", name)
+		c.Add(consequence.Topology, "%s no longer changes the redirects of its backend", name)
 	default:
-		c.Add(contract.Topology, "%s changes the redirects of its backend from %s to %s", name, schema.Printable(b.From), b.To)
+		c.Add(consequence.Topology, "%s changes the redirects of its backend from %s to %s", name, schema.Printable(b.From), b.To)
 	}
 }
 
@@ -133,7 +134,7 @@ func corsText(cors *schema.RouteCORS) string {
 
 // compareApplications finds the open sites for a backend that was only behind logins, also if those routes are gone.
 // It leaves out their own hosts, and the routes whose routeText is in isReported.
-func compareApplications(c *contract.Comparison, before, after *schema.Config, isReported map[string]bool) {
+func compareApplications(c *consequence.Comparison, before, after *schema.Config, isReported map[string]bool) {
 	hosts := map[string][]string{} // of the routes with a login, by application
 	wasOpen := map[string]bool{}
 	for _, r := range before.Routes {
@@ -149,7 +150,7 @@ func compareApplications(c *contract.Comparison, before, after *schema.Config, i
 		known := hosts[r.Application]
 
 		if isOpen && known != nil && !wasOpen[r.Application] && !slices.Contains(known, r.Class+" "+r.Host) && !isReported[routeText(r)] {
-			c.Add(contract.Outage, "%s leads to %s without a login, which all its routes had so far", routeText(r), r.Application)
+			c.Add(consequence.Outage, "%s leads to %s without a login, which all its routes had so far", routeText(r), r.Application)
 		}
 	}
 }

@@ -4,14 +4,14 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // comparePasswords finds the changes of users, and of where they come from. It names one route for all with the same change.
-func comparePasswords(c *contract.Comparison, before, after *schema.Config) {
+func comparePasswords(c *consequence.Comparison, before, after *schema.Config) {
 	type step struct{ from, to schema.Name } // from is zero for a route that had no users
 	isReported := map[step]bool{}
 
@@ -30,10 +30,12 @@ func comparePasswords(c *contract.Comparison, before, after *schema.Config) {
 		case was != nil && now != nil:
 			compareUsers(c, was.Hidden(), now.Hidden())
 		case now != nil:
-			c.Add(contract.Topology, "%s takes its users from Secret %s%s: %s", routeText(route), s.to,
-				contract.Either(s.from.Name == "", "", " instead of a file on the hosts"), usersText(slices.Collect(maps.Keys(now.Users))))
+			c.Add(consequence.Topology, "%s takes its users from Secret %s%s: %s", routeText(route), s.to,
+				consequence.Either(s.from.Name == "", "", " instead of a file on the hosts"),
+				usersText(slices.Collect(maps.Keys(now.Users))))
 		case was != nil || s.from != s.to:
-			c.Add(contract.HarmfulIf(s.from.Name != ""), "%s takes its users from %s, since there is no Secret %s; each proxy needs that file",
+			c.Add(consequence.HarmfulIf(s.from.Name != ""),
+				"%s takes its users from %s, since there is no Secret %s; each proxy needs that file",
 				routeText(route), file, s.to)
 		}
 	}
@@ -48,7 +50,7 @@ func servedSecret(r *schema.Route) schema.Name {
 }
 
 // compareUsers compares the old and the new Secret of a route. No change is harmful, so that nothing delays a revocation.
-func compareUsers(c *contract.Comparison, was, now *schema.Secret) {
+func compareUsers(c *consequence.Comparison, was, now *schema.Secret) {
 	users := map[string][]string{} // by change
 	note := func(change, user string) { users[change] = append(users[change], user) }
 
@@ -65,9 +67,9 @@ func compareUsers(c *contract.Comparison, was, now *schema.Secret) {
 		}
 	}
 
-	replaced := contract.Either(was.Meta.Name == now.Meta.Name, "", ", in place of "+was.Meta.Name.String()+",")
+	replaced := consequence.Either(was.Meta.Name == now.Meta.Name, "", ", in place of "+was.Meta.Name.String()+",")
 	for _, change := range slices.Sorted(maps.Keys(users)) {
-		c.Add(contract.Topology, "Secret %s%s %s: %s", now.Meta.Name, replaced, change, usersText(users[change]))
+		c.Add(consequence.Topology, "Secret %s%s %s: %s", now.Meta.Name, replaced, change, usersText(users[change]))
 	}
 }
 

@@ -6,14 +6,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // checkRestrictions returns a reason if a mistake in a document lets more clients reach a URL. The parser only warns of
 // such mistakes, because it takes the previous revision to see what they open.
-func checkRestrictions(before, after *schema.Config) string {
+func checkRestrictions(step guard.Step) string {
+	before, after := step.Before, step.After
 	for _, o := range findOpenings(before, after) {
 		if mistake := mistakeBehind(o, before, after); mistake != "" {
 			return fmt.Sprintf("it opens %s to more clients, and %s", o.Requests.URL(), mistake)

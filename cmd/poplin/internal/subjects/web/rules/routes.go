@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -15,7 +16,7 @@ import (
 const maxRouteConsequences = 100
 
 // compareRoutes finds the URLs that appear, change or go, and the changes of their proxies and certificates.
-func compareRoutes(c *contract.Comparison) {
+func compareRoutes(c *consequence.Comparison) {
 	before, after := c.Before.Config, c.After.Config
 
 	first := len(c.Found)
@@ -28,7 +29,7 @@ func compareRoutes(c *contract.Comparison) {
 		if was := lists.Search(before.Routes, now); was != nil {
 			compareRoute(c, was, now)
 		} else if was := movedRoute(now, before, after); was != nil {
-			c.Add(contract.HarmfulIf(was.Refusal == ""), "%s moves from the class %s to %s", now.URL(), was.Class, now.Class)
+			c.Add(consequence.HarmfulIf(was.Refusal == ""), "%s moves from the class %s to %s", now.URL(), was.Class, now.Class)
 			compareRoute(c, was, now)
 		} else {
 			addRoute(c, now, earlier.RouteFor(now))
@@ -41,34 +42,35 @@ func compareRoutes(c *contract.Comparison) {
 	}
 
 	compareCertificates(c, before, after)
-	c.Found = append(c.Found[:first], shorten(c.Found[first:])...)
+	shorten(c, first)
 }
 
 // compareRestrictions finds the URLs, and the paths of backends, that more clients can reach.
-func compareRestrictions(c *contract.Comparison, before, after *schema.Config) {
+func compareRestrictions(c *consequence.Comparison, before, after *schema.Config) {
 	for _, o := range findOpenings(before, after) {
-		c.Add(contract.Outage, "%s %s", routeText(&o.Requests), admissionText(o.Was, o.Now))
+		c.Add(consequence.Outage, "%s %s", routeText(&o.Requests), admissionText(o.Was, o.Now))
 	}
 
 	compareApplications(c, before, after, compareBypasses(c, before, after))
 }
 
-// shorten replaces the consequences beyond maxRouteConsequences by one that counts them.
-func shorten(list []contract.Effect) []contract.Effect {
-	var out []contract.Effect
-	var counts [contract.Other + 1]int
+// shorten keeps maxRouteConsequences of each importance among the consequences from first on, and adds one that counts the rest.
+func shorten(c *consequence.Comparison, first int) {
+	list := c.Found[first:]
+	c.Found = slices.Clip(c.Found[:first])
+
+	var counts [consequence.Other + 1]int
 	for _, found := range list {
 		if counts[found.Importance]++; counts[found.Importance] <= maxRouteConsequences {
-			out = append(out, found)
+			c.Found = append(c.Found, found)
 		}
 	}
 
 	for i, count := range counts {
 		if n := count - maxRouteConsequences; n > 0 {
-			out = append(out, contract.Effect{What: fmt.Sprintf("and %d more changes of routes", n), Omitted: n, Importance: contract.Importance(i)})
+			c.Append(consequence.Importance(i), api.Consequence{What: fmt.Sprintf("and %d more changes of routes", n), Omitted: n})
 		}
 	}
-	return out
 }
 
 // movedRoute returns a route for the same URL in another class that only the first revision has, or nil.
@@ -87,66 +89,66 @@ func movedRoute(r *schema.Route, with, without *schema.Config) *schema.Route {
 func routeText(r *schema.Route) string { return fmt.Sprintf("%s (class %s)", r.URL(), r.Class) }
 
 func timeoutsText(t schema.RouteTimeouts) string {
-	text := func(d time.Duration) string { return contract.Either(d == 0, "default", d.String()) }
+	text := func(d time.Duration) string { return consequence.Either(d == 0, "default", d.String()) }
 	return fmt.Sprintf("new timeouts: connect %s, send %s, read %s", text(t.Connect), text(t.Send), text(t.Read))
 }
 
 // addRoute describes a new route. wider got its requests before, and may be nil.
-func addRoute(c *contract.Comparison, r, wider *schema.Route) {
+func addRoute(c *consequence.Comparison, r, wider *schema.Route) {
 	wasServed := wider != nil && wider.Refusal == ""
-	clients := contract.Either(r.IsRestricted(), ", for "+clientsText(r), "") +
-		contract.Either(r.Options.RateLimit != nil, ", with "+rateText(r), "")
-	clients += contract.Either(r.Extras.CORS != nil, ", also from "+corsText(r.Extras.CORS), "")
+	clients := consequence.Either(r.IsRestricted(), ", for "+clientsText(r), "") +
+		consequence.Either(r.Options.RateLimit != nil, ", with "+rateText(r), "")
+	clients += consequence.Either(r.Extras.CORS != nil, ", also from "+corsText(r.Extras.CORS), "")
 
 	switch {
 	case r.Refusal != "" && wasServed && wider.Host == r.Host:
-		c.Add(contract.Outage, "%s is new and takes requests from %s, but is not served: %s", routeText(r), wider.URL(), r.Refusal)
+		c.Add(consequence.Outage, "%s is new and takes requests from %s, but is not served: %s", routeText(r), wider.URL(), r.Refusal)
 	case r.Refusal != "":
-		c.Add(contract.Topology, "%s is new, but is not served: %s", routeText(r), r.Refusal)
+		c.Add(consequence.Topology, "%s is new, but is not served: %s", routeText(r), r.Refusal)
 	case wider != nil && (wider.Host == r.Host || !admitsAll(wider, r)):
-		c.Add(contract.Topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), destinationText(r), clients,
-			wider.URL(), contract.Either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
+		c.Add(consequence.Topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), destinationText(r), clients,
+			wider.URL(), consequence.Either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
 	default:
-		c.Add(contract.Topology, "%s is new and goes to %s%s", routeText(r), destinationText(r), clients)
+		c.Add(consequence.Topology, "%s is new and goes to %s%s", routeText(r), destinationText(r), clients)
 	}
 
 	if r.Refusal == "" && lacksEndpoints(c, r.Backend) {
-		c.Add(contract.Degraded, "%s has no endpoints", routeText(r))
+		c.Add(consequence.Degraded, "%s has no endpoints", routeText(r))
 	}
 	if login := r.Options.Login; r.Refusal == "" && login != nil && lacksEndpoints(c, login.Server) {
-		c.Add(contract.Degraded, "%s is closed, because its login server has no endpoints", routeText(r))
+		c.Add(consequence.Degraded, "%s is closed, because its login server has no endpoints", routeText(r))
 	}
 }
 
 // removeRoute describes a route that goes. wider gets its requests, and may be nil.
-func removeRoute(c *contract.Comparison, r, wider *schema.Route) {
+func removeRoute(c *consequence.Comparison, r, wider *schema.Route) {
 	if wider == nil || wider.Refusal != "" {
 		if r.Refusal == "" {
-			c.Add(contract.Outage, "%s is no longer served", routeText(r))
+			c.Add(consequence.Outage, "%s is no longer served", routeText(r))
 		} else {
-			c.Add(contract.Other, "%s, which was not served, is removed", routeText(r))
+			c.Add(consequence.Other, "%s, which was not served, is removed", routeText(r))
 		}
 		return
 	}
 
 	isSameTarget := destinationText(r) == destinationText(wider)
 	staysAvailable := r.Refusal != "" || (isSameTarget && admitsAll(wider, r) && (wider.TLS || !r.TLS))
-	c.Add(contract.HarmfulIf(!staysAvailable), "%s is removed; %s gets its requests, and sends them to %s%s", routeText(r), wider.URL(),
-		destinationText(wider), contract.Either(r.Refusal == "" && admitsAll(r, wider), "", " for "+clientsText(wider)))
+	c.Add(consequence.HarmfulIf(!staysAvailable), "%s is removed; %s gets its requests, and sends them to %s%s", routeText(r), wider.URL(),
+		destinationText(wider), consequence.Either(r.Refusal == "" && admitsAll(r, wider), "", " for "+clientsText(wider)))
 }
 
 // compareRoute compares the two versions of a route.
-func compareRoute(c *contract.Comparison, was, now *schema.Route) {
+func compareRoute(c *consequence.Comparison, was, now *schema.Route) {
 	name := routeText(now)
 
 	switch {
 	case was.Refusal == "" && now.Refusal != "":
-		c.Add(contract.Outage, "%s is no longer served: %s", routeText(was), now.Refusal)
+		c.Add(consequence.Outage, "%s is no longer served: %s", routeText(was), now.Refusal)
 		return
 	case was.Refusal != "" && now.Refusal == "":
-		c.Add(contract.Topology, "%s is now served, and goes to %s for %s", name, destinationText(now), clientsText(now))
+		c.Add(consequence.Topology, "%s is now served, and goes to %s for %s", name, destinationText(now), clientsText(now))
 		if lacksEndpoints(c, now.Backend) {
-			c.Add(contract.Degraded, "%s has no endpoints", name)
+			c.Add(consequence.Degraded, "%s has no endpoints", name)
 		}
 		return
 	case now.Refusal != "":
@@ -154,46 +156,49 @@ func compareRoute(c *contract.Comparison, was, now *schema.Route) {
 	}
 
 	if destinationText(was) != destinationText(now) {
-		c.Add(contract.Topology, "%s goes to %s instead of %s", name, destinationText(now), destinationText(was))
+		c.Add(consequence.Topology, "%s goes to %s instead of %s", name, destinationText(now), destinationText(was))
 	}
 	compareOptions(c, was, now)
 	if hasEndpoints(c.Before, was.Backend) && !hasEndpoints(c.After, now.Backend) {
 		if was.Backend.Service == now.Backend.Service || lacksEndpoints(c, now.Backend) {
-			c.Add(contract.Outage, "%s loses all its %s", name, contract.Either(c.HidesContainers, "documented endpoints", "endpoints"))
+			c.Add(consequence.Outage, "%s loses all its %s", name,
+				consequence.Either(c.HidesContainers, "documented endpoints", "endpoints"))
 		}
 	}
 
 	isOpening := was.Class == now.Class && !admitsAll(was, now) // compareRestrictions has it
 	if !isOpening && (!slices.Equal(was.Allow, now.Allow) || !slices.Equal(was.Deny, now.Deny) || !haveSameLogins(was, now)) {
-		c.Add(contract.HarmfulIf(!admitsAll(now, was)), "%s %s", name, admissionText(was, now))
+		c.Add(consequence.HarmfulIf(!admitsAll(now, was)), "%s %s", name, admissionText(was, now))
 	}
 	if was.MaxBody != now.MaxBody {
-		c.Add(contract.HarmfulIf(now.MaxBody != 0 && (was.MaxBody == 0 || now.MaxBody < was.MaxBody)), "%s accepts %s", name,
-			contract.Either(now.MaxBody == 0, "bodies of any size", fmt.Sprintf("bodies of up to %d bytes", now.MaxBody)))
+		c.Add(consequence.HarmfulIf(now.MaxBody != 0 && (was.MaxBody == 0 || now.MaxBody < was.MaxBody)), "%s accepts %s", name,
+			consequence.Either(now.MaxBody == 0, "bodies of any size", fmt.Sprintf("bodies of up to %d bytes", now.MaxBody)))
 	}
 	if was.Timeouts != now.Timeouts {
-		c.Add(contract.Topology, "%s has %s", name, timeoutsText(now.Timeouts))
+		c.Add(consequence.Topology, "%s has %s", name, timeoutsText(now.Timeouts))
 	}
 
 	switch {
 	case was.TLS && !now.TLS:
-		c.Add(contract.Outage, "%s is no longer served with HTTPS", routeText(was))
+		c.Add(consequence.Outage, "%s is no longer served with HTTPS", routeText(was))
 	case !was.TLS && now.TLS:
-		c.Add(contract.Topology, "%s is now served with HTTPS%s", name, contract.Either(now.Redirect, ", and redirects plain HTTP", ", too"))
+		c.Add(consequence.Topology, "%s is now served with HTTPS%s", name,
+			consequence.Either(now.Redirect, ", and redirects plain HTTP", ", too"))
 	case was.Redirect != now.Redirect:
-		c.Add(contract.Topology, "%s %s plain HTTP to HTTPS", name, contract.Either(now.Redirect, "now redirects", "no longer redirects"))
+		c.Add(consequence.Topology, "%s %s plain HTTP to HTTPS", name,
+			consequence.Either(now.Redirect, "now redirects", "no longer redirects"))
 	}
 }
 
 // lacksEndpoints reports whether a backend is known to have no endpoints after the change.
-func lacksEndpoints(c *contract.Comparison, b schema.RouteBackend) bool {
-	s, _ := c.After.Backend(b)
+func lacksEndpoints(c *consequence.Comparison, b schema.RouteBackend) bool {
+	s, _ := services.FindBackend(c.After.Services, b)
 	return s != nil && !hasEndpoints(c.After, b) && !c.HasUnknownEndpoints(s.Document)
 }
 
 // hasEndpoints reports whether a backend has a ready endpoint on any node.
-func hasEndpoints(r contract.Cluster, b schema.RouteBackend) bool {
-	s, port := r.Backend(b)
+func hasEndpoints(r consequence.Cluster, b schema.RouteBackend) bool {
+	s, port := services.FindBackend(r.Services, b)
 	if port == nil || b.ExternalName != "" {
 		return b.ExternalName != "" // only a proxy knows its addresses
 	}

@@ -2,18 +2,26 @@
 package rules
 
 import (
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Rules are those of web sites.
-var Rules = contract.Rules{
-	CheckAccess:  checkRestrictions,
+// Guards decide about a revision.
+var Guards = guard.Rules{
+	Guards:       []guard.Guard{{Kind: guard.Access, Check: checkRestrictions}},
 	CountRemoved: countRemoved,
 	Revoke:       revokeUsers,
 	Withdraw:     withdrawUsers,
-	Compare:      map[contract.Section]func(*contract.Comparison){contract.Workloads: compareRoutes, contract.Settings: compareSettings},
+}
+
+// Plan adds to plans.
+var Plan = consequence.Rules{
+	Compare: map[consequence.Section]func(*consequence.Comparison){
+		consequence.Workloads: compareRoutes,
+		consequence.Settings:  compareSettings,
+	},
 }
 
 // countRemoved counts the removed Ingresses. The removal of the last class removes no document.

@@ -16,7 +16,8 @@ import (
 
 // View is `poplin status routes`.
 var View = display.View{
-	Name: "routes", Help: "URLs of Ingresses, with endpoints, proxies and certificates",
+	Position: 3,
+	Name:     "routes", Help: "URLs of Ingresses, with endpoints, proxies and certificates",
 	Read: readRoutes, Interval: 100 * time.Millisecond,
 }
 

@@ -1,0 +1,62 @@
+package consequence
+
+import (
+	"net/netip"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Rules are what a subject adds to plans from the documents alone. Each field may be nil.
+type Rules struct {
+	// Compare has the functions that add the subject's consequences to each plan.
+	Compare map[Section]func(*Comparison)
+	// ComparePublished returns warnings about the ports that Projects publish. Only a plan in a clone has their files.
+	ComparePublished func(Projects) []api.Consequence
+	// Upgrade returns what closes when unchanged documents go from the previous release to this one.
+	Upgrade func(*schema.Config) []api.Consequence
+	// NoteWithoutDaemon returns what only a running daemon would add to a plan with some consequences, or "".
+	// before is nil if the node has no revision.
+	NoteWithoutDaemon func(before, after *schema.Config, found []api.Consequence) string
+}
+
+// Section is a place in a plan. Consequences of the same importance are listed in this order.
+type Section int
+
+// The sections.
+const (
+	Workloads Section = iota // before the Services
+	Nodes                    // after the nodes that leave
+	Settings                 // after the other fields of the Cluster
+	Pods                     // after the addresses of pods
+)
+
+// Subjects has all that a plan asks the subjects. Programs pass subjects.Plans.
+type Subjects struct {
+	Rules []Rules
+	// Guards let a plan decide about a revision as a node does.
+	Guards guard.Subjects
+}
+
+// Projects describes the Projects of a change, with what their compose files publish.
+type Projects struct {
+	// Before is nil for a first revision.
+	Before, After *schema.Config
+	// Published reads the ports of a Project of After. That is costly.
+	Published func(*schema.Project) []PublishedPort
+	// IsDeployed reports whether the change adds or changes a Project on a node.
+	IsDeployed func(p *schema.Project, node string) bool
+}
+
+// PublishedPort is an entry of ports that other hosts may dial.
+type PublishedPort struct {
+	// Ports are those of the host. The range is zero if Docker chooses the port, or if only the host knows its variable.
+	Ports schema.Ports
+	// Address is not valid if the entry names none.
+	Address netip.Addr
+	// HasVariable says that the .env of a host may give the entry another address or port.
+	HasVariable bool
+	// Entry is the entry in YAML's flow style, with its variables.
+	Entry string
+}

@@ -1,0 +1,69 @@
+package revision
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// revoke takes the nodes and clients that a later revision lacks out of the confirmed one. It replaces earlier revocations.
+func (f *Follower) revoke(next *schema.Config) {
+	f.setRevoked(next, rollout.Revoked(f.current.Config, next), f.probation.revoked)
+}
+
+// revokeHeld is revoke for a revision that is about to be held back. Nodes wait for the acknowledgement if the revision
+// exceeds the removal limit. Clients never wait: if their removal is an accident, the cluster still works.
+func (f *Follower) revokeHeld(next *Revision) {
+	if f.current == nil {
+		return
+	}
+
+	isWithinLimit := func(base *Revision) bool {
+		return admission.MayRevoke(f.subjects, f.history.log, base.documents(), next.documents())
+	}
+	if slices.ContainsFunc(f.accepted(), isWithinLimit) {
+		f.revoke(next.Config)
+		return
+	}
+
+	nodes := rollout.Revocations{}
+	maps.Copy(nodes, f.probation.revoked)
+
+	// If an earlier commit has exceeded the limit, what this one revokes or admits again counts by itself.
+	if f.lastHeld != nil && isWithinLimit(f.lastHeld) {
+		maps.Copy(nodes, rollout.Revoked(f.lastHeld.Config, next.Config))
+
+		wanted := rollout.Revoked(f.current.Config, next.Config)
+		maps.DeleteFunc(nodes, func(name string, _ rollout.Revocation) bool { return wanted[name] == rollout.Revocation{} })
+	}
+	f.setRevoked(next.Config, nodes, f.probation.revoked)
+}
+
+// setRevoked replaces the earlier revocations by those of some nodes, and of the clients and users that a revision lacks.
+func (f *Follower) setRevoked(next *schema.Config, nodes, earlier rollout.Revocations) {
+	p := &f.probation
+	if p.node == "" {
+		return
+	}
+
+	p.newest = next
+	revoked := nodes.WithClients(f.current.Config, next).WithUsers(f.subjects, f.current.Config, next, earlier)
+	if !maps.Equal(revoked, p.revoked) || (p.trying && len(p.candidate.revision.Config.Secrets) > 0) {
+		p.revoked = revoked
+		f.selectRunning()
+	}
+}
+
+// unrevoked returns the nodes that the held revision revokes only after its acknowledgement, sorted.
+func (f *Follower) unrevoked() []string {
+	if f.held == nil || f.current == nil {
+		return nil
+	}
+
+	wanted := rollout.Revoked(f.current.Config, f.held.next.Config)
+	maps.DeleteFunc(wanted, func(name string, r rollout.Revocation) bool { return f.probation.revoked[name] == r })
+	return slices.Sorted(maps.Keys(wanted))
+}
