@@ -1,6 +1,6 @@
 module github.com/poplin-net/poplin
 
-go 1.26.0
+go 1.27.0
 
 require (
 	filippo.io/age v1.4.0

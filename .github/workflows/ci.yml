@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 60
     # .ci/run needs root on Debian, and creates namespaces and cgroups.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --cgroupns=host
     steps:
       - uses: actions/checkout@v5
@@ -26,6 +26,9 @@ jobs:
           fetch-depth: 0 # the upgrade test builds the last release
           persist-credentials: false
       - run: .github/prepare-runner
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2 # the gate installs oauth2-proxy, sops and MkDocs
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -44,6 +47,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: .ci/test-author
       - run: .ci/macos test

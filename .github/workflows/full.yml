@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --cgroupns=host
     steps:
       - uses: actions/checkout@v5
@@ -27,6 +27,9 @@ jobs:
           fetch-depth: 0 # the upgrade tests build the last release
           persist-credentials: false
       - run: .github/prepare-runner
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, sops, MkDocs, kube-proxy, flux, Traefik and Compose 5
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

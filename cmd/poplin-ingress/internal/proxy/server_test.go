@@ -38,6 +38,7 @@ func TestSlowAndBadClients(t *testing.T) {
 	equal(t, "bad chunk", chunks.reply().StatusCode, 400)
 	equal(t, "bad trailer", p.ask("POST /", "a.test", "Transfer-Encoding: chunked", "Trailer: a b").StatusCode, 400)
 	equal(t, "large cookie", p.ask("GET /", "a.test", "Cookie: "+strings.Repeat("x", maxHeader/2)).StatusCode, 200)
+	equal(t, "too many fields", p.ask("GET /", "a.test", strings.Repeat("A: b\r\n", 500)+"A: b").StatusCode, 431)
 	equal(t, "huge cookie", p.ask("GET /", "a.test", "Cookie: "+strings.Repeat("x", maxHeader+8192)).StatusCode, 431)
 	equal(t, "log", p.messages.String(), "")
 }
