@@ -39,7 +39,7 @@ type table struct {
 	// byAddress has one entry for each address, even if several peers share it:
 	// it is only used to check that an address is known.
 	byAddress map[netip.Addr]*peer
-	bySubnet  bart.Fast[*peer]
+	bySubnet  bart.Table[*peer]
 }
 
 // newTable returns a table of peers. Peers with the same name share their

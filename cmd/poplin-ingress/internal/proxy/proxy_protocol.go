@@ -14,6 +14,9 @@ import (
 // net/http, so nothing is left in it when a connection is hijacked.
 const preambleBuffer = 256
 
+// acceptMixedFamilies lets a TCP6 line have a plain IPv4 address. nginx writes that if only the other address is IPv6.
+var acceptMixedFamilies = sync.OnceFunc(func() { proxyproto.V1AcceptIPv4InTCP6 = true })
+
 // preamble is the start of a connection that may have a header of the PROXY protocol.
 type preamble struct {
 	once   sync.Once
@@ -51,6 +54,7 @@ func (c *clientConn) readPreamble() {
 	proxy := c.clients.proxy
 	c.preamble.remote = c.TCPConn.RemoteAddr()
 
+	acceptMixedFamilies()
 	_ = c.SetReadDeadline(time.Now().Add(proxy.limits.header)) // it fails only on a closed connection
 	reader := bufio.NewReaderSize(c.TCPConn, preambleBuffer)
 	header, err := proxyproto.Read(reader)

@@ -53,6 +53,7 @@ func TestProxyProtocol(t *testing.T) {
 			{"version 2", headerV2, "203.0.113.7"},
 			{"longer than the buffer", padded, "203.0.113.7"},
 			{"IPv6", "PROXY TCP6 2001:db8::7 2001:db8::1 4096 80\r\n", "2001:db8::7"},
+			{"IPv4 to IPv6, as nginx writes it", "PROXY TCP6 203.0.113.7 2001:db8::1 4096 80\r\n", "203.0.113.7"},
 			{"trusted client", "PROXY TCP4 198.51.100.1 192.0.2.1 4096 80\r\n", forwarded + ", 198.51.100.1"},
 			{"no header", "", forwarded + ", 127.0.0.1"},
 			{"UNKNOWN", "PROXY UNKNOWN\r\n", forwarded + ", 127.0.0.1"},
