@@ -60,7 +60,7 @@ func parseShape(column string) (shape, error) {
 // cost measures what clusters without pods cost to start, and at rest. They run one at a time, because a large one needs the machine.
 func (b *bench) cost(ctx context.Context, columns []string) error {
 	if len(columns) == 0 {
-		columns = scaled(b, []string{"lan-3", "lan-100", "mesh-4", "mesh-30"}, []string{"lan-3"})
+		columns = b.scaled([]string{"lan-3", "lan-100", "mesh-4", "mesh-30"}, []string{"lan-3"})
 	}
 
 	type run struct {
@@ -129,10 +129,10 @@ func (b *bench) measureCost(ctx context.Context, c *cluster, s shape, column str
 	if s.isMesh && s.nodes >= largeMesh {
 		calm = meshCalmTime
 	}
-	wake.Wait(ctx, time.After(scaled(b, calm, 0)))
+	wake.Wait(ctx, time.After(b.scaled(calm, 0)))
 
 	before, errBefore := c.readCosts(s.nodes)
-	wake.Wait(ctx, time.After(scaled(b, b.span, time.Second)))
+	wake.Wait(ctx, time.After(b.scaled(b.span, time.Second)))
 	after, errAfter := c.readCosts(s.nodes)
 	if err := errors.Join(ctx.Err(), errBefore, errAfter); err != nil {
 		return err

@@ -30,7 +30,7 @@ func (b *bench) dns(ctx context.Context, columns []string) error {
 		return errors.New("dnsperf is not installed (Debian package dnsperf)")
 	}
 	if len(columns) == 0 {
-		columns = scaled(b, []string{"100", "10000"}, []string{"10", "300"})
+		columns = b.scaled([]string{"100", "10000"}, []string{"10", "300"})
 	}
 	for _, column := range columns {
 		s, err := parseSize(column)

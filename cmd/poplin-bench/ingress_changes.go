@@ -60,7 +60,7 @@ spec:
 
 // changeRoutes measures, in a lab, how soon one of many sites is served under a new name.
 func (b *bench) changeRoutes(ctx context.Context) error {
-	routes := scaled(b, 1000, 20)
+	routes := b.scaled(1000, 20)
 	progress("%d routes", routes)
 
 	documents := map[string]string{"cluster.yaml": ingressCluster}

@@ -19,7 +19,7 @@ const filesAddress = "127.0.0.1:9002"
 
 // transferFiles takes one sample of a download and an upload with TLS, in both versions of HTTP.
 func (b *bench) transferFiles(ctx context.Context, p *webServer, processor string) error {
-	size := scaled(b, 1_000_000_000, 10_000_000)
+	size := b.scaled(1_000_000_000, 10_000_000)
 
 	for _, protocol := range []string{"HTTP/1.1", "HTTP/2.0"} {
 		for _, direction := range []string{"download", "upload"} {

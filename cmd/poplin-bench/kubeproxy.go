@@ -69,7 +69,7 @@ type comparison struct {
 // kubeProxy measures one size after the other. All programs keep running, and are idle together at the end.
 func (b *bench) kubeProxy(ctx context.Context, sizes []string) error {
 	if len(sizes) == 0 {
-		sizes = scaled(b, []string{"1000x10", "5000x10", "10000x10"}, []string{"20x3"})
+		sizes = b.scaled([]string{"1000x10", "5000x10", "10000x10"}, []string{"20x3"})
 	}
 
 	if err := b.findKubernetes(); err != nil {

@@ -157,7 +157,7 @@ func (b *bench) inTurns(n int, measure func(column int) error) error {
 func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
 // scaled returns the value for a full run, or that for --quick.
-func scaled[T any](b *bench, full, quick T) T {
+func (b *bench) scaled[T any](full, quick T) T {
 	if b.quick {
 		return quick
 	}

@@ -22,7 +22,7 @@ const (
 func (b *bench) overlay(ctx context.Context, paths []string) error {
 	all := []string{plainRoutes, kernelVXLAN, "host-gw", "vxlan", "udp", "wireguard", meshDirect, meshRelayed}
 	if len(paths) == 0 {
-		paths = scaled(b, all[:slices.Index(all, meshDirect)], []string{plainRoutes, kernelVXLAN, "udp"}) // a mesh adds ten minutes
+		paths = b.scaled(all[:slices.Index(all, meshDirect)], []string{plainRoutes, kernelVXLAN, "udp"}) // a mesh adds ten minutes
 	}
 	b.report.columns = paths
 	for _, path := range paths {

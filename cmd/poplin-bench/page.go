@@ -60,7 +60,7 @@ type pageRun struct {
 // cluster at a time: the daemons of a large one would slow a small one down.
 func (b *bench) page(ctx context.Context, columns []string) error {
 	if len(columns) == 0 {
-		columns = scaled(b, []string{"3x10", "50x10000"}, []string{"3x10", "5x60"})
+		columns = b.scaled([]string{"3x10", "50x10000"}, []string{"3x10", "5x60"})
 	}
 	b.report.columns = columns
 
@@ -154,7 +154,7 @@ func (r *pageRun) awaitCluster(ctx context.Context) error {
 // awaitText waits until the page shows all texts at the same time.
 func (r *pageRun) awaitText(ctx context.Context, texts ...string) error {
 	return waitFor(ctx, func() error {
-		shown, err := browser.Evaluate[string](r.tab, `document.body.innerText.replace(/\s+/g, " ")`)
+		shown, err := r.tab.Evaluate[string](`document.body.innerText.replace(/\s+/g, " ")`)
 		if err != nil {
 			return err
 		}
@@ -181,7 +181,7 @@ func (r *pageRun) load(ctx context.Context, view string) error {
 	}
 
 	return waitFor(ctx, func() error {
-		isShown, err := browser.Evaluate[bool](r.tab, `document.querySelector("main h1") != null`)
+		isShown, err := r.tab.Evaluate[bool](`document.querySelector("main h1") != null`)
 		if err == nil && !isShown {
 			return fmt.Errorf("the page does not show the view %s", view)
 		}
@@ -213,7 +213,7 @@ func (r *pageRun) measureLoads(context.Context) error {
 				return err
 			}
 
-			milliseconds, err := browser.Evaluate[float64](r.tab, paintScript)
+			milliseconds, err := r.tab.Evaluate[float64](paintScript)
 			if err != nil {
 				return err
 			}
@@ -224,7 +224,7 @@ func (r *pageRun) measureLoads(context.Context) error {
 }
 
 // repeats returns the number of loads or changes of each kind in a round.
-func (r *pageRun) repeats() int { return scaled(r.bench, 4, 1) }
+func (r *pageRun) repeats() int { return r.bench.scaled(4, 1) }
 
 // measureChanges measures changes of one service as changes does, alternately without and with the page.
 func (r *pageRun) measureChanges(ctx context.Context) error {
@@ -261,11 +261,11 @@ func (r *pageRun) measureChanges(ctx context.Context) error {
 // change replaces an endpoint, and returns the time from the snapshot of the directory to the commit in the kernel.
 func (r *pageRun) change(ctx context.Context, log *lab.Log, isAsking bool) (_ time.Duration, err error) {
 	if isAsking {
-		if _, err := browser.Evaluate[bool](r.tab, startAskingScript); err != nil {
+		if _, err := r.tab.Evaluate[bool](startAskingScript); err != nil {
 			return 0, err
 		}
 		defer func() {
-			_, stopErr := browser.Evaluate[bool](r.tab, stopAskingScript)
+			_, stopErr := r.tab.Evaluate[bool](stopAskingScript)
 			err = errors.Join(err, stopErr)
 		}()
 	}

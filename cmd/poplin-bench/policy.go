@@ -31,7 +31,7 @@ func (b *bench) policy(ctx context.Context, args []string) error {
 		return errors.New("policy has no columns to select")
 	}
 
-	size := scaled(b, policySize{local: 100, perPeer: 3300}, policySize{local: 2, perPeer: 50})
+	size := b.scaled(policySize{local: 100, perPeer: 3300}, policySize{local: 2, perPeer: 50})
 
 	b.report.columns = []string{"off", "enforce"}
 	for _, mode := range b.report.columns {

@@ -51,9 +51,9 @@ func parseSize(text string) (s size, err error) {
 // services measures a node with many services: the initial load, changes of
 // one service, and new connections through a service.
 func (b *bench) services(ctx context.Context, columns []string) error {
-	changes := scaled(b, 20, 2) // the directory must be quiet for a second before each
+	changes := b.scaled(20, 2) // the directory must be quiet for a second before each
 	if len(columns) == 0 {
-		columns = scaled(b, []string{"10x1", "1000x10", "10000x10"}, []string{"4x1", "50x3"})
+		columns = b.scaled([]string{"10x1", "1000x10", "10000x10"}, []string{"4x1", "50x3"})
 	}
 	b.report.columns = columns
 	for _, column := range columns {

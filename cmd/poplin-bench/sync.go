@@ -29,7 +29,7 @@ func (b *bench) sync(ctx context.Context, args []string) error {
 		return errors.New("sync has no other columns")
 	}
 
-	s := scaled(b, size{1000, 10}, size{20, 2})
+	s := b.scaled(size{1000, 10}, size{20, 2})
 
 	b.report.columns = []string{byAgent}
 	if err := b.syncOneFile(ctx, s); err != nil {

@@ -109,7 +109,7 @@ func search(t *testing.T, tab *browser.Tab, site, words string) []string {
 	must(t, tab.Open(site+"/"+query))
 	awaitPage(t, tab, fmt.Sprintf("location.search == %q && %s.length > 0", query, links))
 
-	paths, err := browser.Evaluate[[]string](tab, links+".slice(0, 3).map(link => link.pathname)")
+	paths, err := tab.Evaluate[[]string](links + ".slice(0, 3).map(link => link.pathname)")
 	must(t, err)
 	return paths
 }
@@ -119,7 +119,7 @@ func awaitPage(t *testing.T, tab *browser.Tab, expression string) {
 	t.Helper()
 
 	for start := time.Now(); ; time.Sleep(retryPause) {
-		holds, err := browser.Evaluate[bool](tab, expression)
+		holds, err := tab.Evaluate[bool](expression)
 		if holds {
 			return
 		}

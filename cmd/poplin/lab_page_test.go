@@ -59,13 +59,13 @@ func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 		}
 	case "loads":
 		p.await(args[1], func() bool {
-			path, err := browser.Evaluate[string](p.tab, "document.readyState == 'complete' ? location.pathname : ''")
+			path, err := p.tab.Evaluate[string]("document.readyState == 'complete' ? location.pathname : ''")
 			return err == nil && path == args[1] // no script runs between two documents
 		})
 	case "reload":
 		evaluate[bool](p, "window.isOld = true, setTimeout(() => location.reload()), true")
 		p.await("the reload", func() bool {
-			isNew, err := browser.Evaluate[bool](p.tab, "!window.isOld && document.readyState == 'complete'")
+			isNew, err := p.tab.Evaluate[bool]("!window.isOld && document.readyState == 'complete'")
 			return err == nil && isNew
 		})
 		p.shows(regexp.MustCompile("(?m)"+args[1]), true)
@@ -111,7 +111,7 @@ type page struct {
 }
 
 func evaluate[Value any](p page, expression string) Value {
-	value, err := browser.Evaluate[Value](p.tab, expression)
+	value, err := p.tab.Evaluate[Value](expression)
 	p.ts.Check(err)
 	return value
 }

@@ -26,7 +26,7 @@ type choice struct {
 type numbers map[int]frontend
 
 // automatic chooses a number from a pool. It returns false if none is free.
-func automatic[T any](s *serviceCompleter, pool allocator.Pool[T], name string, frontendOf func(T) frontend) (claim, bool) {
+func (s *serviceCompleter) automatic[T any](pool allocator.Pool[T], name string, frontendOf func(T) frontend) (claim, bool) {
 	preferred := frontendOf(pool.Choose(name))
 	f, moved := s.numbers[len(s.choices)]
 	if !moved {

@@ -108,7 +108,7 @@ func (s *serviceCompleter) clusterIPs() {
 		}
 		for _, p := range s.cluster.ServiceCIDRs {
 			if schema.FamilyOf(p.Addr()) == family {
-				c, ok := automatic(s, allocator.ClusterIPs(p, s.cluster.DNS.Addresses), s.service.Name.String(), wholeAddress)
+				c, ok := s.automatic(allocator.ClusterIPs(p, s.cluster.DNS.Addresses), s.service.Name.String(), wholeAddress)
 				if !ok {
 					s.Refuse("/metadata/name", "no cluster IP is free in %s", p)
 				}
@@ -149,7 +149,7 @@ func (s *serviceCompleter) nodePorts() {
 }
 
 func (s *serviceCompleter) automaticNodePort(pool allocator.Pool[uint16], name string, protocol schema.Protocol, at syntax.Pointer) uint16 {
-	c, ok := automatic(s, pool, name, func(port uint16) frontend { return frontend{protocol: protocol, port: port} })
+	c, ok := s.automatic(pool, name, func(port uint16) frontend { return frontend{protocol: protocol, port: port} })
 	if !ok {
 		s.Refuse(at, "no %s node port is free in %d-%d", protocol, s.cluster.NodePortRange.First, s.cluster.NodePortRange.Last)
 	}
@@ -219,7 +219,7 @@ func (s *serviceCompleter) loadBalancerIPs() {
 		if !s.draft.ownLoadBalancer || have[family] || pool.Empty() {
 			continue
 		}
-		if c, ok := automatic(s, pool, s.service.Name.String(), wholeAddress); ok {
+		if c, ok := s.automatic(pool, s.service.Name.String(), wholeAddress); ok {
 			add(c, "/metadata/name")
 		} else {
 			s.Warn("/spec/type", "the load balancer stays pending: all %s addresses of loadBalancerCIDRs are in use", family)

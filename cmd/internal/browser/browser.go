@@ -81,11 +81,11 @@ func (t *Tab) start() (err error) {
 
 // attach opens the tab, and subscribes to its console.
 func (t *Tab) attach() error {
-	target, err := call[struct{ TargetID string }](t, "Target.createTarget", params{URL: "about:blank"})
+	target, err := t.call[struct{ TargetID string }]("Target.createTarget", params{URL: "about:blank"})
 	if err != nil {
 		return err
 	}
-	session, err := call[struct{ SessionID string }](t, "Target.attachToTarget", params{TargetID: target.TargetID, Flatten: true})
+	session, err := t.call[struct{ SessionID string }]("Target.attachToTarget", params{TargetID: target.TargetID, Flatten: true})
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ type message struct {
 var consoleEvents = []string{"Log.entryAdded", "Runtime.consoleAPICalled", "Runtime.exceptionThrown", "Page.javascriptDialogOpening"}
 
 // call sends a command, and reads events until its reply.
-func call[Result any](t *Tab, method string, p params) (result Result, _ error) {
+func (t *Tab) call[Result any](method string, p params) (result Result, _ error) {
 	t.lastID++
 	request, err := json.Marshal(struct {
 		ID      int    `json:"id"`
@@ -157,6 +157,6 @@ func call[Result any](t *Tab, method string, p params) (result Result, _ error) 
 }
 
 func (t *Tab) do(method string, p params) error {
-	_, err := call[struct{}](t, method, p)
+	_, err := t.call[struct{}](method, p)
 	return err
 }

@@ -41,7 +41,7 @@ type Screen struct {
 
 // Open loads a page, and does not wait for its scripts.
 func (t *Tab) Open(url string) error {
-	result, err := call[struct{ ErrorText string }](t, "Page.navigate", params{URL: url})
+	result, err := t.call[struct{ ErrorText string }]("Page.navigate", params{URL: url})
 	if err == nil && result.ErrorText != "" {
 		return fmt.Errorf("open %s: %s", url, result.ErrorText)
 	}
@@ -49,11 +49,11 @@ func (t *Tab) Open(url string) error {
 }
 
 // Evaluate returns the value of a JavaScript expression, or of the promise that it returns.
-func Evaluate[Value any](t *Tab, expression string) (Value, error) {
-	reply, err := call[struct {
+func (t *Tab) Evaluate[Value any](expression string) (Value, error) {
+	reply, err := t.call[struct {
 		Result           struct{ Value Value }
 		ExceptionDetails json.RawMessage
-	}](t, "Runtime.evaluate", params{Expression: expression, AwaitPromise: true, ReturnByValue: true})
+	}]("Runtime.evaluate", params{Expression: expression, AwaitPromise: true, ReturnByValue: true})
 
 	if reply.ExceptionDetails != nil {
 		err = fmt.Errorf("%s: %s", expression, reply.ExceptionDetails)
@@ -90,12 +90,12 @@ func (t *Tab) Imitate(s Screen) error {
 
 // Screenshot returns the screen as a PNG file.
 func (t *Tab) Screenshot() ([]byte, error) {
-	reply, err := call[struct{ Data []byte }](t, "Page.captureScreenshot", params{})
+	reply, err := t.call[struct{ Data []byte }]("Page.captureScreenshot", params{})
 	return reply.Data, err
 }
 
 // Console returns the messages, errors and dialogs of the tab so far.
 func (t *Tab) Console() ([]string, error) {
-	_, err := Evaluate[bool](t, "true") // reads the events that have arrived
+	_, err := t.Evaluate[bool]("true") // reads the events that have arrived
 	return t.console, err
 }

@@ -169,7 +169,7 @@ func (c *Client) AllContainers(ctx context.Context, project string) ([]Container
 	if project != "" {
 		query.Set("filters", fmt.Sprintf(`{"label":[%q]}`, ProjectLabel+"="+project))
 	}
-	listed, err := get[[]struct{ ID string }](ctx, c, "/containers/json", query)
+	listed, err := c.get[[]struct{ ID string }](ctx, "/containers/json", query)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func (c *Client) AllContainers(ctx context.Context, project string) ([]Container
 
 // Container returns the container with a name or an ID. Its health leaves out the checks that Freeze has prevented.
 func (c *Client) Container(ctx context.Context, name string) (Container, error) {
-	answer, err := get[json.RawMessage](ctx, c, "/containers/"+name+"/json", nil)
+	answer, err := c.get[json.RawMessage](ctx, "/containers/"+name+"/json", nil)
 	if err != nil {
 		return Container{}, err
 	}
@@ -207,37 +207,37 @@ func (c *Client) Container(ctx context.Context, name string) (Container, error) 
 
 // Image returns the image with a reference or an ID.
 func (c *Client) Image(ctx context.Context, name string) (Image, error) {
-	return get[Image](ctx, c, "/images/"+name+"/json", nil)
+	return c.get[Image](ctx, "/images/"+name+"/json", nil)
 }
 
 // Images returns the IDs and tags of the images whose references match a pattern, or of all for "".
 func (c *Client) Images(ctx context.Context, pattern string) ([]Image, error) {
 	if pattern == "" {
-		return get[[]Image](ctx, c, "/images/json", url.Values{"all": {"1"}})
+		return c.get[[]Image](ctx, "/images/json", url.Values{"all": {"1"}})
 	}
-	return get[[]Image](ctx, c, "/images/json", url.Values{"filters": {fmt.Sprintf(`{"reference":[%q]}`, pattern)}})
+	return c.get[[]Image](ctx, "/images/json", url.Values{"filters": {fmt.Sprintf(`{"reference":[%q]}`, pattern)}})
 }
 
 // Networks returns all networks.
 func (c *Client) Networks(ctx context.Context) ([]Resource, error) {
-	return get[[]Resource](ctx, c, "/networks", nil)
+	return c.get[[]Resource](ctx, "/networks", nil)
 }
 
 // Volumes returns all volumes.
 func (c *Client) Volumes(ctx context.Context) ([]Resource, error) {
-	answer, err := get[struct{ Volumes []Resource }](ctx, c, "/volumes", nil)
+	answer, err := c.get[struct{ Volumes []Resource }](ctx, "/volumes", nil)
 	return answer.Volumes, err
 }
 
 // HasStartInterval reports whether health checks can have a start_interval, as from Docker 25.
 func (c *Client) HasStartInterval(ctx context.Context) (bool, error) {
-	answer, err := get[struct{ APIVersion string }](ctx, c, "/version", nil)
+	answer, err := c.get[struct{ APIVersion string }](ctx, "/version", nil)
 	return answer.APIVersion >= "1.44", err
 }
 
 // WasSignalled reports whether Docker has sent a container a signal in the last minute, as for `docker stop`, or cannot tell.
 func (c *Client) WasSignalled(ctx context.Context, id string) bool {
-	_, err := get[struct{}](ctx, c, "/events", eventsSince(time.Now().Add(-time.Minute), id, "kill"))
+	_, err := c.get[struct{}](ctx, "/events", eventsSince(time.Now().Add(-time.Minute), id, "kill"))
 	return !errors.Is(err, io.EOF)
 }
 
@@ -247,7 +247,7 @@ func (c *Client) LastRunSucceeded(ctx context.Context, container Container) bool
 		Actor struct{ Attributes map[string]string }
 	}
 
-	e, err := get[event](ctx, c, "/events", eventsSince(container.State.FinishedAt, container.ID, "die"))
+	e, err := c.get[event](ctx, "/events", eventsSince(container.State.FinishedAt, container.ID, "die"))
 	return err == nil && e.Actor.Attributes["exitCode"] == "0"
 }
 
@@ -271,11 +271,11 @@ func (*Client) Instance() string {
 	return fmt.Sprintf("%.36s %d", boot, info.ModTime().UnixNano())
 }
 
-func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
-	return call[T](ctx, c, http.MethodGet, path, query, nil)
+func (c *Client) get[T any](ctx context.Context, path string, query url.Values) (T, error) {
+	return c.call[T](ctx, http.MethodGet, path, query, nil)
 }
 
-func call[T any](ctx context.Context, c *Client, method, path string, query url.Values, body io.Reader) (value T, err error) {
+func (c *Client) call[T any](ctx context.Context, method, path string, query url.Values, body io.Reader) (value T, err error) {
 	response, err := c.send(ctx, method, path, query, body)
 	if err != nil {
 		return value, err

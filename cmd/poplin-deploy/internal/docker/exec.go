@@ -22,19 +22,19 @@ type Process struct {
 // `docker exec`.
 func (c *Client) Exec(ctx context.Context, container string, p Process) (int, error) {
 	body, _ := json.Marshal(p) // it has only plain values
-	created, err := call[struct{ ID string }](ctx, c, http.MethodPost, "/containers/"+container+"/exec", nil, bytes.NewReader(body))
+	created, err := c.call[struct{ ID string }](ctx, http.MethodPost, "/containers/"+container+"/exec", nil, bytes.NewReader(body))
 	if err != nil {
 		return 0, err
 	}
 
 	path := "/exec/" + created.ID
-	_, err = call[struct{}](ctx, c, http.MethodPost, path+"/start", nil, strings.NewReader(`{"Detach": true}`))
+	_, err = c.call[struct{}](ctx, http.MethodPost, path+"/start", nil, strings.NewReader(`{"Detach": true}`))
 	if err != nil && !errors.Is(err, io.EOF) { // the answer is empty
 		return 0, err
 	}
 
 	for {
-		switch state, err := get[struct{ ExitCode *int }](ctx, c, path+"/json", nil); {
+		switch state, err := c.get[struct{ ExitCode *int }](ctx, path+"/json", nil); {
 		case err != nil:
 			return 0, err
 		case state.ExitCode != nil:

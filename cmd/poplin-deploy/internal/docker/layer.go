@@ -15,10 +15,10 @@ import (
 func (c *Client) Changes(ctx context.Context, container Container) (paths []string, err error) {
 	const deleted = 2
 
-	changes, err := get[[]struct {
+	changes, err := c.get[[]struct {
 		Path string
 		Kind int
-	}](ctx, c, "/containers/"+container.ID+"/changes", nil)
+	}](ctx, "/containers/"+container.ID+"/changes", nil)
 
 	for _, change := range changes {
 		if change.Kind != deleted {

@@ -48,7 +48,7 @@ func (c *Client) Attach(ctx context.Context, container string, p Process, termin
 	}
 
 	body, _ := json.Marshal(options) // it has only plain values
-	created, err := call[struct{ ID string }](ctx, c, http.MethodPost, "/containers/"+container+"/exec", nil, bytes.NewReader(body))
+	created, err := c.call[struct{ ID string }](ctx, http.MethodPost, "/containers/"+container+"/exec", nil, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (s *Session) copyFrames(stdout, stderr io.Writer) error {
 // Resize sets the size of the terminal.
 func (s *Session) Resize(ctx context.Context, size Size) {
 	query := url.Values{"h": {strconv.Itoa(size.Rows)}, "w": {strconv.Itoa(size.Columns)}}
-	_, _ = call[struct{}](ctx, s.client, http.MethodPost, s.path+"/resize", query, nil) // the process may have ended
+	_, _ = s.client.call[struct{}](ctx, http.MethodPost, s.path+"/resize", query, nil) // the process may have ended
 }
 
 // processState is the state of a Session. Pid is 0 until the process has started, and ExitCode is nil until it has ended.
@@ -150,7 +150,7 @@ type processState struct {
 // await returns the state of the process as soon as a condition holds.
 func (s *Session) await(ctx context.Context, holds func(processState) bool) (processState, error) {
 	for {
-		state, err := get[processState](ctx, s.client, s.path+"/json", nil)
+		state, err := s.client.get[processState](ctx, s.path+"/json", nil)
 		if err != nil || holds(state) {
 			return state, err
 		}

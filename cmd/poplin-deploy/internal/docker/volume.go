@@ -21,7 +21,7 @@ func IsAnonymousName(name string) bool { return anonymousName.MatchString(name) 
 // CreateVolume creates a local volume.
 func (c *Client) CreateVolume(ctx context.Context, name string, labels map[string]string) (Resource, error) {
 	body, _ := json.Marshal(map[string]any{"Name": name, "Driver": "local", "Labels": labels}) // it has only plain values
-	return call[Resource](ctx, c, http.MethodPost, "/volumes/create", nil, bytes.NewReader(body))
+	return c.call[Resource](ctx, http.MethodPost, "/volumes/create", nil, bytes.NewReader(body))
 }
 
 // NoUserRange is the UserRange of a Docker without userns-remap.
@@ -29,10 +29,10 @@ const NoUserRange = "0.0"
 
 // UserRange returns the user and the group of the host that are root in a container, such as 100000.100000.
 func (c *Client) UserRange(ctx context.Context) (string, error) {
-	info, err := get[struct {
+	info, err := c.get[struct {
 		SecurityOptions []string
 		DockerRootDir   string
-	}](ctx, c, "/info", nil)
+	}](ctx, "/info", nil)
 
 	if slices.Contains(info.SecurityOptions, "name=userns") {
 		return filepath.Base(info.DockerRootDir), err // Docker names its directory after them

@@ -170,8 +170,8 @@ func DroppedText(counts map[string]int) string {
 	for _, key := range slices.Sorted(maps.Keys(counts)) {
 		n := counts[key]
 		text := fmt.Sprintf("%s %d", key, n)
-		if i := strings.LastIndexByte(key, ' '); i > 0 && dropReasons[key[i+1:]] != "" {
-			text = fmt.Sprintf("%d %s (%s)", n, dropReasons[key[i+1:]], key[:i])
+		if place, reason, _ := strings.CutLast(key, " "); place != "" && dropReasons[reason] != "" {
+			text = fmt.Sprintf("%d %s (%s)", n, dropReasons[reason], place)
 		}
 		out = append(out, text)
 	}
