@@ -55,7 +55,7 @@ name. Hosts whose targets have the same name share the work.
   matrix://:TOKEN@HOST/?rooms=!ID:SERVER
   smtp://USER:PASSWORD@HOST:587/?from=ADDRESS&to=ADDRESS
 
-The URLs of all other services of the library shoutrrr work too.`
+The manual lists more services. Their URLs are those of the library shoutrrr.`
 
 const setupExample = `  poplin-notify setup
   poplin-notify setup --name deployments --commits <url.txt

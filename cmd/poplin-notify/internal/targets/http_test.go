@@ -273,6 +273,27 @@ func TestTLSFailures(t *testing.T) {
 	mustSend(t, mustParse(t, "ntfy://"+secure+"/ops?disabletlsverification=yes"), example)
 }
 
+func TestSkipTLSVerify(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusTeapot)
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+
+	for _, form := range []string{
+		"bark://:SECRET@HOST?skiptlsverify=", "generic://HOST?skiptlsverify=", "matrix://:SECRET@HOST?SkipTLSVerify=",
+		"gotify://HOST/ASECRETSECRET12?skiptlsverify=", "gotify://HOST/ASECRETSECRET12?insecureskipverify=",
+		"mattermost://HOST/SECRET?skiptlsverify=", "ntfy://HOST/SECRET?skiptlsverify=", "rocketchat://HOST/A/SECRET?skiptlsverify=",
+		"signal://HOST/+1/+2?skiptlsverify=", "telegram://1:SECRET@telegram?chats=1&apiurl=https://HOST&skiptlsverify=",
+		"zulip://bot:SECRET@HOST?stream=ops&skiptlsverify=",
+	} {
+		url := strings.Replace(form, "HOST", server.Listener.Addr().String(), 1)
+		wantError(t, mustParse(t, url+"yes").Send(t.Context(), example), "HTTP status 418")
+		wantError(t, mustParse(t, url+"no").Send(t.Context(), example), "TLS: the certificate")
+	}
+}
+
 func TestDNSFailure(t *testing.T) {
 	for _, url := range []string{"https://SECRET.invalid/SECRET", "ntfy://SECRET.invalid/SECRET"} {
 		target := mustParse(t, url)

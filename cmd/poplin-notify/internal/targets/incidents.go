@@ -50,12 +50,17 @@ func (l *libraryTarget) reportIncident(r *relay, incident Incident) error {
 			params["action"] = "resolve"
 		}
 	}
-	return r.run(func() error { return l.service.Send(text, &params) })
+	return r.run(func() error { return l.service.SendContext(r.ctx, text, &params) })
 }
 
 // closeAtOpsgenie closes an alert, which shoutrrr cannot do.
 func closeAtOpsgenie(r *relay, c *opsgenie.Config, alias string) error {
-	address := fmt.Sprintf("https://%s:%d/v2/alerts/%s/close?identifierType=alias", c.Host, c.Port, url.PathEscape(alias))
+	alerts := "/v2/alerts"
+	if hostOf(&url.URL{Host: c.Host}) == "api.atlassian.com" {
+		alerts = "/jsm/ops/integration/v2/alerts" // shoutrrr opens them there, in Jira Service Management
+	}
+
+	address := fmt.Sprintf("https://%s:%d%s/%s/close?identifierType=alias", c.Host, c.Port, alerts, url.PathEscape(alias))
 	request, err := newJSONRequest(r.ctx, http.MethodPost, address, []byte("{}"))
 	if err != nil {
 		return err

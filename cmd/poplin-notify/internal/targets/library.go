@@ -15,11 +15,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/nicholas-fedor/shoutrrr/pkg/router"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/discord"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/matrix"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/signal"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/telegram"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/gotify"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ifttt"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/pushbullet"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
@@ -45,19 +44,13 @@ var urlForms = map[string]string{
 	"pushover":   "pushover://:TOKEN@USER_KEY",
 	"rocketchat": "rocketchat://HOST/TOKEN_A/TOKEN_B",
 	"signal":     "signal://HOST:PORT/SENDER/RECIPIENT",
-	"teams":      "teams+https://…, with the URL that Teams shows",
 	"telegram":   "telegram://BOT_ID:TOKEN@telegram?chats=CHAT_ID",
 	"wecom":      "wecom://KEY",
 	"zulip":      "zulip://BOT%40DOMAIN:KEY@HOST/?stream=STREAM&topic=TOPIC",
 }
 
 // titled are the services that show the parameter title. The others get the title as the first line.
-var titled = []string{"bark", "discord", "gotify", "join", "lark", "opsgenie", "pushbullet", "pushover", "teams", "telegram"}
-
-// librarySchemes returns the schemes that shoutrrr knows, sorted.
-func librarySchemes() []string {
-	return slices.Sorted(slices.Values(new(router.ServiceRouter).ListServices()))
-}
+var titled = []string{"bark", "discord", "gotify", "join", "lark", "opsgenie", "pushbullet", "pushover", "telegram"}
 
 // libraryTarget sends through one of shoutrrr's services.
 type libraryTarget struct {
@@ -65,16 +58,16 @@ type libraryTarget struct {
 	url  *url.URL
 
 	mu sync.Mutex
-	// service is created by the first attempt, and kept: Matrix logs in at that point, and each login adds a device.
-	service types.Service
+	// service is created by the first attempt, and kept: it holds the session of Matrix, where each login adds a device.
+	service service
 	// reported are the incidents that the service has taken of a message that then failed.
 	reported []Incident
 }
 
 // parseLibrary parses the URL of a service for which this package has no sender of its own.
 func parseLibrary(u *url.URL) (*Target, error) {
-	kind, _, _ := strings.Cut(u.Scheme, "+")
-	if !slices.Contains(librarySchemes(), u.Scheme) && u.Scheme != "teams+https" {
+	kind := u.Scheme
+	if services[kind] == nil {
 		return nil, errors.New("unknown kind of URL: its scheme must be https, http, " + strings.Join(librarySchemes(), ", "))
 	}
 	if _, err := parseQuery(u); err != nil {
@@ -93,30 +86,25 @@ func parseLibrary(u *url.URL) (*Target, error) {
 		return nil, fmt.Errorf("the URL or one of its options is not valid: use the form %s", cmp.Or(urlForms[kind], kind+"://…"))
 	}
 
-	transport := newTransport()
-	switch s := dry.service.(type) {
-	case *gotify.Service:
-		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: s.Config.InsecureSkipVerify}
-	case *discord.Service:
-		if s.Config.JSON {
-			return nil, errors.New("messages are text: remove /raw and the option json from the URL")
-		}
+	if s, isDiscord := dry.service.(*discord.Service); isDiscord && s.Config.JSON {
+		return nil, errors.New("messages are text: remove /raw and the option json from the URL")
 	}
+	if kind == "pagerduty" && optionOf(u, "title") != "" {
+		return nil, errors.New("the option title is not supported: each incident has its own")
+	}
+
+	transport := newTransport()
+	transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: skipsVerification(u)}
 	return &Target{kind: kind, transport: transport, deliver: (&libraryTarget{kind: kind, url: u}).deliver}, nil
 }
 
-// parseLogger parses logger://, which writes messages to standard error.
-func parseLogger(u *url.URL) (*Target, error) {
-	service, err := new(router.ServiceRouter).Locate(u.String())
-	if err != nil {
-		return nil, errors.New("the URL is not valid: use the form logger://")
-	}
-	service.SetLogger(log.New(os.Stderr, "", 0))
-
-	deliver := func(_ context.Context, _ http.RoundTripper, m Message) error {
-		return service.Send(m.Title+"\n"+m.Text, nil)
-	}
-	return &Target{kind: "logger", deliver: deliver}, nil
+// newLogger returns the target of logger://, which writes messages to standard error.
+func newLogger() *Target {
+	logger := log.New(os.Stderr, "", 0)
+	return &Target{kind: "logger", deliver: func(_ context.Context, _ http.RoundTripper, m Message) error {
+		logger.Print(m.Title + "\n" + m.Text)
+		return nil
+	}}
 }
 
 func (l *libraryTarget) deliver(ctx context.Context, transport http.RoundTripper, m Message) error {
@@ -129,11 +117,7 @@ func (l *libraryTarget) deliver(ctx context.Context, transport http.RoundTripper
 			return err
 		}
 	}
-
-	// Gotify and Mattermost do not use the default transport.
-	if s, hasClient := l.service.(interface{ GetHTTPClient() *http.Client }); hasClient {
-		s.GetHTTPClient().Transport = r
-	}
+	l.service.SetHTTPClient(r)
 
 	if len(m.Incidents) > 0 && (l.kind == "pagerduty" || l.kind == "opsgenie") {
 		return l.reportIncidents(r, m.Incidents)
@@ -141,7 +125,7 @@ func (l *libraryTarget) deliver(ctx context.Context, transport http.RoundTripper
 
 	text, params := l.format(m)
 	err := sendToEach(recipientsOf(l.service), m, func() error {
-		return explain(ctx, r.run(func() error { return l.service.Send(text, &params) }))
+		return explain(ctx, r.run(func() error { return l.service.SendContext(ctx, text, &params) }))
 	})
 	if r.isUnauthorized {
 		l.service = nil // the next attempt logs in again
@@ -160,11 +144,13 @@ func (l *libraryTarget) initialize() error {
 // mention matches the start of a mention in any of the chats, such as @all, @**all**, <@123> and <users/all>.
 var mention = regexp.MustCompile(`(\B@)(\S)|(<)(!|users/|at[ >])`)
 
-// format returns the arguments of the service's Send. An invisible word joiner disables mentions.
+// disableMentions puts an invisible word joiner into each mention.
+func disableMentions(s string) string { return mention.ReplaceAllString(s, "$1$3\u2060$2$4") }
+
+// format returns the arguments of the service's SendContext.
 func (l *libraryTarget) format(m Message) (text string, params types.Params) {
-	const joined = "$1$3\u2060$2$4"
-	title := mention.ReplaceAllString(m.Title, joined)
-	text = mention.ReplaceAllString(m.Text, joined)
+	title := disableMentions(m.Title)
+	text = disableMentions(m.Text)
 
 	params = types.Params{}
 	if slices.Contains(titled, l.kind) {
@@ -181,6 +167,8 @@ func (l *libraryTarget) format(m Message) (text string, params types.Params) {
 		}
 	case l.kind == "telegram":
 		params["parsemode"] = "None" // the only mode in which shoutrrr escapes the text
+	case l.kind == "wecom":
+		text = Shorten(text, 2048) // shoutrrr refuses more
 	case l.kind == "pagerduty" && !m.Urgent:
 		params["severity"] = "info"
 	case l.kind == "opsgenie" && !m.Urgent:
@@ -189,13 +177,15 @@ func (l *libraryTarget) format(m Message) (text string, params types.Params) {
 	return cmp.Or(text, title), params
 }
 
-// recipientsOf returns the list of a service that makes a request for each recipient, or nil.
+// recipientsOf returns the list of a service whose recipients can fail one by one, or nil.
 func recipientsOf(service types.Service) *[]string {
 	switch s := service.(type) {
 	case *telegram.Service:
 		return &s.Config.Chats
 	case *matrix.Service:
 		return &s.Config.Rooms
+	case *signal.Service:
+		return &s.Config.Recipients
 	case *ifttt.Service:
 		return &s.Config.Events
 	case *pushbullet.Service:
@@ -204,8 +194,8 @@ func recipientsOf(service types.Service) *[]string {
 	return nil
 }
 
-// sendToEach calls send with the list narrowed to one recipient at a time. With the whole list, one deleted chat would
-// silence the chats after it, and those before it would get every retry.
+// sendToEach calls send with the list narrowed to one recipient at a time. With the whole list, the error would not tell
+// which recipients were missed, so one deleted chat would make the others get every retry.
 func sendToEach(list *[]string, m Message, send func() error) error {
 	if list == nil || len(*list) < 2 {
 		return send()

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,7 +56,8 @@ var serviceURLs = map[string]string{
 }
 
 // success is an answer that satisfies all services but Bark and Pushbullet.
-const success = `{"ok":true,"flows":[{"type":"m.login.password"}],"access_token":"SECRET","room_id":"!r:host.invalid"}`
+const success = `{"ok":true,"flows":[{"type":"m.login.password"}],"access_token":"SECRET","room_id":"!r:host.invalid",` +
+	`"success":true,"status":1}`
 
 func TestAllSchemesAreTested(t *testing.T) {
 	tested := append(slices.Collect(maps.Keys(serviceURLs)), "logger", "smtp")
@@ -195,7 +197,7 @@ func TestMatrixKeepsItsSession(t *testing.T) {
 		switch body, _ := io.ReadAll(r.Body); {
 		case hasExpired.Swap(false):
 			w.WriteHeader(http.StatusUnauthorized)
-		case string(body) == "null":
+		case string(body) == "null", strings.Contains(string(body), "device_id"): // hosts must not share a device
 			w.WriteHeader(http.StatusBadRequest)
 		case path.Base(r.URL.Path) == "m.room.message":
 			w.WriteHeader(http.StatusNotFound)
@@ -219,6 +221,34 @@ func TestMatrixKeepsItsSession(t *testing.T) {
 	equal(t, []int32{2, 3}, []int32{logins.Load(), messages.Load()})
 
 	wantError(t, mustParse(t, "matrix://:SECRET@"+mock+"/?disableTLS=yes").Send(t.Context(), example), "is in no room")
+}
+
+func TestMatrixTriesOneLoginForAllRooms(t *testing.T) {
+	mock, requests := newReceiver(t, http.StatusForbidden, "{}")
+	wantError(t, viaMock(t, serviceURLs["matrix"]+",b:host.invalid,c:host.invalid", mock).Send(t.Context(), example), "403")
+	equal(t, 1, len(requests))
+}
+
+func TestSignalRetriesOnlyTheMissedRecipient(t *testing.T) {
+	target := viaMock(t, serviceURLs["signal"]+"/+15550102", serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "+15550101") {
+			io.WriteString(w, `{"timestamp":"1","errors":{"recipients":[{"number":"+15550101","reason":"SECRET"}]}}`)
+		}
+	}))
+
+	err := target.Send(t.Context(), example)
+	wantError(t, err, "did not confirm")
+	equal(t, []int{0}, attempt.FailureOf(err).Missed)
+}
+
+func TestEveryServiceReportsAnEndedContext(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for scheme, url := range serviceURLs {
+		if err := viaMock(t, url, closedPort(t)).Send(ctx, example); !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: got %v after the context was cancelled", scheme, err)
+		}
+	}
 }
 
 func TestDeletedChatSilencesNoOther(t *testing.T) {
@@ -260,9 +290,13 @@ func TestNtfyDeliversBeyondItsQuotaOfMails(t *testing.T) {
 func TestPastedURLs(t *testing.T) {
 	const connector = "a.webhook.office.com/webhookb2/" + someUUID + "@" + someUUID + "/IncomingWebhook/" +
 		hexKey + "/" + someUUID + "/SECRET"
+	rewritten := map[string]string{
+		"https://discord.com/api/webhooks/1/SECRET":             "https://discord.com/api/v10/webhooks/1/SECRET?wait=true",
+		"https://discord.com/api/webhooks/1/SECRET?thread_id=2": "https://discord.com/api/v10/webhooks/1/SECRET?thread_id=2&wait=true",
+	}
 	for url, wantKeys := range map[string]string{
-		"https://discord.com/api/webhooks/1/SECRET":                           "embeds",
-		"https://discord.com/api/webhooks/1/SECRET?thread_id=2":               "embeds",
+		"https://discord.com/api/webhooks/1/SECRET":                           "allowed_mentions embeds",
+		"https://discord.com/api/webhooks/1/SECRET?thread_id=2":               "allowed_mentions embeds",
 		"https://discord.com/api/webhooks/1/SECRET/slack":                     "text title",
 		"https://api.telegram.org/bot1:SECRET/sendMessage?chat_id=1":          "text title",
 		"https://chat.googleapis.com/v1/spaces/S/messages?key=K&token=SECRET": "text",
@@ -277,7 +311,7 @@ func TestPastedURLs(t *testing.T) {
 		mustSend(t, viaMock(t, url, mock), example)
 
 		r := <-requests
-		equal(t, strings.TrimPrefix(url, "teams+"), "https://"+r.Host+r.RequestURI)
+		equal(t, cmp.Or(rewritten[url], strings.TrimPrefix(url, "teams+")), "https://"+r.Host+r.RequestURI)
 		equal(t, wantKeys, strings.Join(slices.Sorted(maps.Keys(decode(t, r.body))), " "))
 	}
 

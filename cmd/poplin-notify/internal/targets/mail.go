@@ -32,8 +32,6 @@ import (
 type mailer struct {
 	config *email.Config
 	tls    *tls.Config
-	// wantsLogin says that the URL has auth=login, which shoutrrr does not know.
-	wantsLogin bool
 }
 
 // parseMail parses smtp://[USER:PASSWORD@]HOST[:PORT]/?from=ADDRESS&to=ADDRESS,….
@@ -43,13 +41,10 @@ func parseMail(u *url.URL) (*Target, error) {
 		return nil, err
 	}
 
-	var wantsLogin, hasClientHost bool
+	// A + in an address arrives as a space. shoutrrr restores it, but not at the start, as in +15550100@sms.example.com.
 	for key, values := range query {
-		hasClientHost = hasClientHost || strings.EqualFold(key, "clienthost")
-		if strings.EqualFold(key, "auth") && strings.EqualFold(values[0], "login") {
-			wantsLogin = true
-			values[0] = "plain"
-			u.RawQuery = query.Encode()
+		if slices.Contains([]string{"from", "fromaddress", "to", "toaddresses"}, strings.ToLower(key)) {
+			values[0] = strings.ReplaceAll(values[0], " ", "+")
 		}
 	}
 
@@ -60,16 +55,16 @@ func parseMail(u *url.URL) (*Target, error) {
 	}
 
 	var service email.Service
-	if service.Initialize(u, nil) != nil || len(service.Config.ToAddresses) == 0 {
+	isValid := service.Initialize(withQuery(u, query), nil) == nil // reported last, since checkMail names the option
+	config := service.Config
+	if config.FromAddress == "" || len(config.ToAddresses) == 0 {
 		return nil, errors.New("the URL needs a sender and a recipient, as in smtp://HOST:587/?from=ADDRESS&to=ADDRESS")
 	}
-	config := service.Config
-	config.FixEmailTags()
 	config.RequireStartTLS = config.RequireStartTLS || config.Encryption == email.EncExplicitTLS
 	config.UseStartTLS = config.UseStartTLS && config.Encryption != email.EncNone
 
 	hostname, _ := os.Hostname() // checkMail refuses an empty name
-	if !hasClientHost {
+	if !hasOption(u, "clienthost") {
 		config.ClientHost = greetingName(hostname, config.FromAddress)
 	} else if config.ClientHost == "auto" {
 		config.ClientHost = hostname
@@ -77,8 +72,11 @@ func parseMail(u *url.URL) (*Target, error) {
 	if err := checkMail(config); err != nil {
 		return nil, err
 	}
+	if !isValid {
+		return nil, errors.New("the URL is not valid: use the form smtp://HOST:587/?from=ADDRESS&to=ADDRESS")
+	}
 
-	m := mailer{config, &tls.Config{ServerName: config.Host, InsecureSkipVerify: config.SkipTLSVerify}, wantsLogin}
+	m := mailer{config, &tls.Config{ServerName: config.Host, InsecureSkipVerify: config.SkipTLSVerify}}
 	return &Target{kind: "mail", deliver: m.deliver}, nil
 }
 
@@ -96,7 +94,7 @@ func greetingName(hostname, from string) string {
 	return "poplin.invalid"
 }
 
-// checkMail checks what shoutrrr leaves to the server.
+// checkMail checks the options, and names the one that is not valid.
 func checkMail(config *email.Config) error {
 	if !isAddress(config.FromAddress) {
 		return errors.New("the option from must be one address, such as poplin@example.com")
@@ -212,18 +210,18 @@ func (m mailer) logIn(client *smtp.Client, encrypted bool) error {
 	c := m.config
 	var auth smtp.Auth
 	switch c.Auth {
-	case email.AuthPlain:
+	case email.AuthPlain, email.AuthLogin:
 		auth = smtp.PlainAuth("", c.Username, c.Password, c.Host)
 
 		_, offer := client.Extension("AUTH")
 		methods := strings.Fields(strings.ToUpper(offer))
-		if m.wantsLogin || (slices.Contains(methods, "LOGIN") && !slices.Contains(methods, "PLAIN")) {
+		if c.Auth == email.AuthLogin || (slices.Contains(methods, "LOGIN") && !slices.Contains(methods, "PLAIN")) {
 			auth = &loginAuth{answers: []string{c.Username, c.Password}}
 		}
 	case email.AuthCRAMMD5:
 		auth = smtp.CRAMMD5Auth(c.Username, c.Password)
 	case email.AuthOAuth2:
-		auth = email.OAuth2Auth(c.Username, c.Password)
+		auth = tokenAuth{user: c.Username, token: c.Password}
 	default:
 		return nil
 	}
@@ -251,6 +249,21 @@ func (a *loginAuth) Next(_ []byte, more bool) ([]byte, error) {
 	answer := a.answers[0]
 	a.answers = a.answers[1:]
 	return []byte(answer), nil
+}
+
+// tokenAuth is the method XOAUTH2, with an access token in place of the password.
+type tokenAuth struct{ user, token string }
+
+func (a tokenAuth) Start(*smtp.ServerInfo) (string, []byte, error) {
+	return "XOAUTH2", fmt.Appendf(nil, "user=%s\x01auth=Bearer %s\x01\x01", a.user, a.token), nil
+}
+
+// Next fails if the server sends a challenge: in this method, a challenge describes an error.
+func (tokenAuth) Next(_ []byte, more bool) ([]byte, error) {
+	if more {
+		return nil, failure("the mail server refused the login: check the user and the access token")
+	}
+	return nil, nil
 }
 
 // addressMail sends the envelope. It fails if the server accepts no recipient.

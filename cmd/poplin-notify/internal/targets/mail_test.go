@@ -262,6 +262,17 @@ func TestMailGreetsWithADomain(t *testing.T) {
 	equal(t, "EHLO localhost", got.commands[0])
 }
 
+func TestMailWithAnAccessToken(t *testing.T) {
+	const url = "smtp://ann:SECRET@HOST/?from=a@a.invalid&to=+15550100@b.invalid&auth=OAuth2"
+	got, err := mailServer{}.send(t, url, example)
+	equal(t, nil, err)
+	equal(t, []string{"AUTH XOAUTH2 dXNlcj1hbm4BYXV0aD1CZWFyZXIgU0VDUkVUAQE=", "MAIL FROM:<a@a.invalid>", "RCPT TO:<+15550100@b.invalid>"},
+		got.commands[1:4])
+
+	_, err = mailServer{replies: map[string]string{"AUTH": "334 e30="}}.send(t, url, example)
+	wantError(t, err, "check the user and the access token")
+}
+
 func TestMailWithTheMethodLogin(t *testing.T) {
 	for offer, option := range map[string]string{"LOGIN XOAUTH2": "", "PLAIN LOGIN": "&auth=Login"} {
 		server := mailServer{replies: map[string]string{"EHLO": "250-mock\r\n250 AUTH " + offer}}

@@ -4,51 +4,32 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
-	"sync"
 	"time"
 )
 
-// libraryLock guards http.DefaultTransport. Nothing but shoutrrr uses that in this program.
-var libraryLock sync.Mutex
-
-// relay makes the requests of a shoutrrr service during one attempt, and keeps their result.
+// relay is the HTTP client of a shoutrrr service during one attempt, and keeps the result of its requests.
 //
-// The services take no context, follow redirects, and hide the status. Telegram's even reports success without a
-// connection. Most of them can only use http.DefaultTransport, so the relay takes that place while a service's code
-// runs. It leaves the place while it waits for the network, so a slow target delays no other.
+// The errors of the services hide the status and may quote the URL. Some services also retry by themselves.
 type relay struct {
-	ctx       context.Context
+	ctx       context.Context // of the attempt; the services would divide its time among their requests
 	transport http.RoundTripper
 	url       *url.URL // of the target
 
-	replaced       http.RoundTripper
 	err            error // of the last request that failed
+	loginErr       error // of a request for a login at Matrix, which each further room would repeat
 	isUnauthorized bool
-}
-
-func (r *relay) enter() {
-	libraryLock.Lock()
-	r.replaced = http.DefaultTransport
-	http.DefaultTransport = r
-}
-
-func (r *relay) leave() {
-	http.DefaultTransport = r.replaced
-	libraryLock.Unlock()
 }
 
 // run calls a function of shoutrrr. It passes on neither its error nor its panic, since both may quote the URL.
 func (r *relay) run(call func() error) (err error) {
-	r.enter()
-	defer r.leave()
 	defer func() {
 		if recover() != nil {
 			err = cmp.Or(r.err, unconfirmed())
@@ -57,7 +38,7 @@ func (r *relay) run(call func() error) (err error) {
 
 	r.err = nil
 	if call() != nil && r.err == nil {
-		return unconfirmed()
+		return cmp.Or(r.ctx.Err(), unconfirmed()) // a service makes no request once the context has ended
 	}
 	return r.err
 }
@@ -66,10 +47,16 @@ func unconfirmed() error {
 	return failure("the service did not confirm the message: check the token and the options of the URL")
 }
 
-// RoundTrip returns only successful responses. Its error has no cause, so that no service retries by itself.
-func (r *relay) RoundTrip(request *http.Request) (*http.Response, error) {
-	r.leave()
-	defer r.enter()
+// Do returns only successful responses. Its error has no cause, so that no service retries by itself.
+func (r *relay) Do(request *http.Request) (*http.Response, error) {
+	// Zulip's service opens an event queue to learn the server's limits. Without an answer, it uses the default limits.
+	if r.url.Scheme == "zulip" && request.URL.Path == "/api/v1/register" {
+		return nil, errors.ErrUnsupported
+	}
+	if r.loginErr != nil {
+		r.err = r.loginErr
+		return nil, errors.New("the login failed")
+	}
 
 	response, err := r.forward(request)
 	if err == nil {
@@ -78,12 +65,23 @@ func (r *relay) RoundTrip(request *http.Request) (*http.Response, error) {
 
 	if err != nil {
 		r.err = err
+		if r.isMatrixLogin(request) {
+			r.loginErr = err
+		}
 		return nil, errors.New("the request failed")
 	}
 	return response, nil
 }
 
-// forward sends a request with the context of the attempt, and corrects known faults of the services.
+func (r *relay) isMatrixLogin(request *http.Request) bool {
+	return r.url.Scheme == "matrix" && strings.HasSuffix(request.URL.Path, "/v3/login")
+}
+
+// matrixDevice matches the device ID in a login. shoutrrr derives it from the account, and a login ends the other sessions
+// of its device. So one host, or the command test, would log out the others. Without an ID, the server creates a device.
+var matrixDevice = regexp.MustCompile(`,"device_id":"\w+"`)
+
+// forward sends a request with the context of the attempt, and corrects its body.
 func (r *relay) forward(request *http.Request) (*http.Response, error) {
 	var body []byte
 	if request.Body != nil {
@@ -91,46 +89,26 @@ func (r *relay) forward(request *http.Request) (*http.Response, error) {
 		request.Body.Close()
 	}
 
-	to := *request.URL
-	if r.url.Scheme == "zulip" {
-		to.Host = r.url.Host // with the port
-	}
-	if r.url.Scheme == "matrix" && string(body) == "null" {
-		body = []byte("{}") // joining a room takes an object
-	}
-
-	send := func(method string, to *url.URL) (*http.Response, error) {
-		out, err := http.NewRequestWithContext(r.ctx, method, to.String(), bytes.NewReader(body))
-		if err != nil {
-			return nil, err
-		}
-		out.Header = request.Header.Clone()
-		if r.url.Scheme == "gotify" {
-			restoreGotifyToken(out, r.url)
-		}
-		return roundTrip(r.transport, out)
+	switch {
+	case r.url.Scheme == "pagerduty":
+		body = restorePagerDutyKey(body, r.url)
+	case r.isMatrixLogin(request):
+		body = matrixDevice.ReplaceAll(body, nil)
 	}
 
-	response, err := send(request.Method, &to)
+	out, err := http.NewRequestWithContext(r.ctx, request.Method, request.URL.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-
-	// shoutrrr posts a Matrix message, but the specification only demands PUT with a transaction ID.
-	isUnknown := response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusMethodNotAllowed
-	if isUnknown && strings.HasSuffix(to.Path, "/send/m.room.message") {
-		response.Body.Close()
-		return send(http.MethodPut, to.JoinPath(rand.Text()))
-	}
-	return response, nil
+	out.Header = request.Header.Clone()
+	return roundTrip(r.transport, out)
 }
 
-// serviceAnswer has the keys of a response that shoutrrr ignores.
+// serviceAnswer has the keys of a response that explain a failure.
 type serviceAnswer struct {
 	DiscordSeconds     float64  `json:"retry_after"`
 	MatrixMilliseconds float64  `json:"retry_after_ms"`
 	MatrixRooms        []string `json:"joined_rooms"`
-	TelegramOK         bool     `json:"ok"`
 	TelegramReason     string   `json:"description"`
 	Telegram           struct {
 		Seconds float64 `json:"retry_after"`
@@ -174,8 +152,6 @@ func (r *relay) check(response *http.Response) error {
 		return f
 	case readErr != nil:
 		return readErr
-	case r.url.Scheme == "telegram" && !answer.TelegramOK:
-		return unconfirmed()
 	case strings.HasSuffix(response.Request.URL.Path, "/joined_rooms") && len(answer.MatrixRooms) == 0:
 		return failure("the Matrix user is in no room: invite it, and name the room in the option rooms")
 	}

@@ -66,9 +66,6 @@ func parseSlack(u *url.URL) (*Target, error) {
 	}
 
 	config, err := slack.CreateConfigFromURL(u)
-	if err == nil {
-		_, err = slack.ParseToken(config.Token.String()) // shoutrrr does not check the token of its example URL
-	}
 	if err != nil {
 		return nil, errors.New("the Slack token is malformed: use slack://xoxb:TOKEN@CHANNEL, or the https:// URL of an incoming webhook")
 	}

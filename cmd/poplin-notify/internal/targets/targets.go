@@ -1,16 +1,17 @@
 // Package targets delivers one message to one URL: a webhook, a mail server,
-// or any other service of shoutrrr.
+// or one of the services of shoutrrr that use HTTP.
 //
 // URLs are secrets. Libraries and servers repeat them in their errors, so this
 // package passes on no such text: it writes each error itself.
 //
 // The URL formats are those of shoutrrr, which also sends to most services.
-// Webhooks, Slack and mail use its settings with net/http and net/smtp: in v0.13,
-// its webhooks cannot have nested JSON, its Slack messages are always markup,
-// and its mails cannot be cancelled.
+// Webhooks, Slack and mail use its settings with net/http and net/smtp: its
+// webhooks cannot have nested JSON, its Slack messages are always markup, and its
+// mailer does not report which recipients to try again. The sender for Teams uses
+// no part of it.
 //
-// Before you upgrade shoutrrr, check that each service still sends through the
-// relay. Gotify's in v0.16.3 does not, so Parse and the tests would use the network.
+// Before you upgrade shoutrrr, compare the requests for each form of URL. An error
+// of Parse stops a notifier with all of its targets, so a URL that works must stay valid.
 package targets
 
 import (
@@ -18,6 +19,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -92,10 +94,10 @@ func Parse(text string) (*Target, error) {
 		return nil, errors.New("write smtp:// instead of smtps://: port 465 uses TLS, and others with the option encryption=ImplicitTLS")
 	case "smtp":
 		return parseMail(u)
-	case "teams+http", "teams+https":
+	case "teams", "teams+http", "teams+https":
 		return parseTeams(u)
 	case "logger":
-		return parseLogger(u)
+		return newLogger(), nil
 	}
 	return parseLibrary(u)
 }
@@ -193,6 +195,29 @@ func parseQuery(u *url.URL) (url.Values, error) {
 		return nil, errors.New("the options of the URL are malformed: separate them with &, and write % as %25 and ; as %3B")
 	}
 	return query, nil
+}
+
+// optionOf returns the first value of an option of u, or "". Like shoutrrr, it ignores the case of the key.
+func optionOf(u *url.URL, name string) string {
+	query := u.Query()
+	for _, key := range slices.Sorted(maps.Keys(query)) {
+		if strings.EqualFold(key, name) {
+			return query.Get(key)
+		}
+	}
+	return ""
+}
+
+// hasOption reports whether u has an option, even an empty one. It ignores the case of the key.
+func hasOption(u *url.URL, name string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(u.Query())), func(key string) bool { return strings.EqualFold(key, name) })
+}
+
+// withQuery returns a copy of u with another query.
+func withQuery(u *url.URL, query url.Values) *url.URL {
+	changed := *u
+	changed.RawQuery = query.Encode()
+	return &changed
 }
 
 // checkOptions checks that the query of u has only the given options, each at

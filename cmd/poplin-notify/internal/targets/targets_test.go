@@ -57,6 +57,10 @@ var invalidURLs = map[string]string{
 	"matrix://:SECRET@h/?rooms=,":          "use the form matrix://",
 	"gotify://h/SECRET":                    "use the form gotify://",
 	"smtp+SECRET://h":                      "unknown kind",
+	"mqtt://SECRET/topic":                  "unknown kind",
+	"xmpp://SECRET":                        "unknown kind",
+	"twilio://SECRET":                      "unknown kind",
+	"teams://SECRET":                       "use the form teams+https",
 	"smtps://SECRET":                       "write smtp://",
 	"SECRET://SECRET":                      "unknown kind",
 	"https:///SECRET":                      "no host",
@@ -93,9 +97,11 @@ var invalidURLs = map[string]string{
 	mailURL + "&to=SECRET@c.invalid":       "more than once",
 	mailURL + "&fromname=SECRET%0A":        "control character",
 	mailURL + "&clienthost=SECRET%0A":      "clienthost",
+	mailURL + "&tokenurl=SECRET":           "unknown option",
 	mailURL + "&usehtml=yes":               "unknown option",
 	mailURL + "&encryption=SECRET":         "encryption has an invalid value",
 
+	"pagerduty:///" + hexKey + "?title=SECRET":            "title is not supported",
 	mailURL + "&encryption=none&requirestarttls=yes":      "both require",
 	strings.Replace(slackTokenURL, "C0123", "webhook", 1): "needs a channel",
 }

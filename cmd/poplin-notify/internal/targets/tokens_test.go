@@ -24,7 +24,7 @@ func TestGotifyTokens(t *testing.T) {
 				mustSend(t, target, example)
 				r := <-requests
 				equal(t, []string{c.wantURI, c.wantHeader}, []string{r.RequestURI, r.Header.Get("X-Gotify-Key")})
-				equal(t, decode(t, `{"title":"beta failed","message":"No answer.\nCheck it.","priority":7,"extras":null}`), decode(t, r.body))
+				equal(t, decode(t, `{"title":"beta failed","message":"No answer.\nCheck it.","priority":7}`), decode(t, r.body))
 			}
 		}
 	}

@@ -1,7 +1,9 @@
 package targets
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"maps"
@@ -21,6 +23,7 @@ type webhook struct {
 	extra             map[string]string // constant keys of the body
 	titleKey, textKey string            // further keys for the title and the text, or empty
 	hasCard           bool              // the body is also a message for a workflow of Teams
+	skipsVerification bool              // of the TLS certificate
 }
 
 // parseGeneric parses shoutrrr's form of a webhook, whose query also has
@@ -34,14 +37,12 @@ func parseGeneric(u *url.URL) (*Target, error) {
 		return nil, errors.New("a generic webhook could mention people in Slack: use the URL as Slack shows it, with https://")
 	}
 
-	var service generic.Service
-	if service.Initialize(u, nil) != nil {
-		return nil, errors.New("an option of the URL has an invalid value: disabletls takes yes or no")
+	config, address, err := genericConfig(u)
+	if err != nil {
+		return nil, err
 	}
-	config := service.Config
-	config.DisableTLS = config.DisableTLS || u.Scheme == "generic+http"
 
-	w := webhook{method: strings.ToUpper(config.RequestMethod), url: config.WebhookURL().String()}
+	w := webhook{method: strings.ToUpper(config.RequestMethod), url: address.String(), skipsVerification: config.SkipTLSVerify}
 	switch {
 	case !slices.Contains([]string{http.MethodPost, http.MethodPut, http.MethodPatch}, w.method):
 		return nil, errors.New("the option method must be POST, PUT or PATCH")
@@ -57,10 +58,34 @@ func parseGeneric(u *url.URL) (*Target, error) {
 	if query.Has("messagekey") || config.Template != "" {
 		w.textKey = config.MessageKey
 	}
-	if err := w.addCustomValues(query, config.ContentType); err != nil {
+	if err := w.addCustomValues(query, cmp.Or(config.ContentType, "application/json")); err != nil {
 		return nil, err
 	}
 	return w.target(), nil
+}
+
+// genericConfig returns the options of u, and the URL of the receiver. Only keys in lower case are options. shoutrrr would
+// also take a key such as Title, which belongs to the receiver.
+func genericConfig(u *url.URL) (*generic.Config, *url.URL, error) {
+	options := u.Query()
+	forwarded := url.Values{}
+	for key, values := range options {
+		if key != strings.ToLower(key) && key[0] != '@' && key[0] != '$' {
+			forwarded[key] = values
+			delete(options, key)
+		}
+	}
+
+	var service generic.Service
+	if service.Initialize(withQuery(u, options), nil) != nil {
+		return nil, nil, errors.New("an option of the URL has an invalid value: disabletls and skiptlsverify take yes or no")
+	}
+	config := service.Config
+	config.DisableTLS = config.DisableTLS || u.Scheme == "generic+http"
+
+	address := config.WebhookURL()
+	maps.Copy(forwarded, address.Query())
+	return config, withQuery(address, forwarded), nil
 }
 
 // addCustomValues sets the headers and the constant keys, which shoutrrr
@@ -86,7 +111,9 @@ func (w *webhook) addCustomValues(query url.Values, contentType string) error {
 }
 
 func (w webhook) target() *Target {
-	return &Target{kind: "webhook", transport: newTransport(), deliver: w.deliver}
+	transport := newTransport()
+	transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: w.skipsVerification}
+	return &Target{kind: "webhook", transport: transport, deliver: w.deliver}
 }
 
 func (w webhook) deliver(ctx context.Context, transport http.RoundTripper, m Message) error {
