@@ -1,13 +1,16 @@
 package state
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
@@ -163,5 +166,30 @@ const (
 // Digest returns a digest of the JSON form of a value.
 func Digest[T any](value T) string {
 	text, _ := json.Marshal(value) // all callers pass plain values
+	if content, isString := any(value).(string); isString && !utf8.ValidString(content) {
+		text = escapeInvalidBytes(content, text)
+	}
 	return fmt.Sprintf("%.16x", sha256.Sum256(text))
+}
+
+// escapeInvalidBytes returns the JSON of a file's content as stored digests have it: with the escape \ufffd for each byte that is
+// not UTF-8. encoding/json writes that character unescaped, both for such a byte and for the character itself.
+func escapeInvalidBytes(content string, encoded []byte) (out []byte) {
+	const replacement = string(utf8.RuneError)
+
+	for i, r := range content {
+		if r != utf8.RuneError {
+			continue
+		}
+
+		form := `\ufffd`
+		if strings.HasPrefix(content[i:], replacement) {
+			form = replacement
+		}
+
+		before, after, _ := bytes.Cut(encoded, []byte(replacement))
+		out = append(append(out, before...), form...)
+		encoded = after
+	}
+	return append(out, encoded...)
 }
