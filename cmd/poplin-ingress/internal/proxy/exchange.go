@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"maps"
 	"net/http"
 	"net/http/httputil"
 	"net/netip"
@@ -15,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/net/http/httpguts"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
@@ -229,6 +232,10 @@ func (x *exchange) WriteHeader(status int) {
 		return
 	}
 
+	if x.answered && status < http.StatusMultipleChoices {
+		x.continueUpload()
+	}
+
 	header := x.Header()
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // keeps the server from guessing one
@@ -244,6 +251,19 @@ func (x *exchange) WriteHeader(status int) {
 
 	x.count(status)
 	x.writer.WriteHeader(status)
+}
+
+// continueUpload sends 100 Continue to a client of HTTP/1.1 that may still wait for it. An endpoint can send its header before it
+// reads, and net/http drops the request's body if a final status comes first.
+func (x *exchange) continueUpload() {
+	if !x.hasAbandonedBody() || x.request.ProtoMinor == 0 || !httpguts.HeaderValuesContainsToken(x.request.Header["Expect"], "100-continue") {
+		return
+	}
+
+	final := maps.Clone(x.Header())
+	clear(x.Header())
+	x.WriteHeader(http.StatusContinue)
+	maps.Copy(x.Header(), final)
 }
 
 // Write implements http.ResponseWriter.

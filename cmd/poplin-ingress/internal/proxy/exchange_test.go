@@ -277,6 +277,30 @@ func TestExpectContinue(t *testing.T) {
 	equal(t, "the connection is closed", r.Close, false)
 }
 
+func TestExpectContinueWithEarlyHeader(t *testing.T) {
+	t.Parallel()
+	c := startProxy(t, everything(startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) {
+		conn, stream, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+
+		io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 4\r\nSet-Cookie: a=b\r\n\r\n")
+		io.CopyN(conn, stream, 4)
+	}).Endpoint)).dial()
+
+	c.send("PUT /", "a.test", "Content-Length: 4", "Expect: 100-continue")
+	interim := c.reply()
+	equal(t, "first status", interim.StatusCode, http.StatusContinue)
+	equal(t, "its fields", len(interim.Header), 0)
+	c.write("file")
+
+	r := c.reply()
+	for r.StatusCode == http.StatusContinue {
+		r = c.reply()
+	}
+	equal(t, "cookie", r.Header.Get("Set-Cookie"), "a=b")
+	equal(t, "echo", r.body, "file")
+}
+
 func TestBrokenResponseIsNotCompleted(t *testing.T) {
 	forProtocols(t, []string{"http1", "h2"}, func(t *testing.T, protocol string) {
 		proceed := make(chan struct{})

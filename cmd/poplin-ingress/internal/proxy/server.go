@@ -63,6 +63,10 @@ func (p *Proxy) newServer(clients *clients) *http.Server {
 		ConnContext:       withClient,
 		ConnState:         clients.noteState,
 		ErrorLog:          log.New(&serverLog{log: p.log}, "", 0),
+
+		// With priorities, a response could wait behind others for longer than limits.stall, which would end it.
+		DisableClientPriority: true,
+
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: 128,
 			MaxReadFrameSize:     bufferSize,
