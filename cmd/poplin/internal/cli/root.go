@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/explain"
@@ -143,9 +144,22 @@ func wrapFlags(usage func(*cobra.Command) error) func(*cobra.Command) error {
 		}
 		local, inherited := c.LocalFlags(), c.InheritedFlags()
 		_, err := strings.NewReplacer(
-			local.FlagUsages(), local.FlagUsagesWrapped(80),
-			inherited.FlagUsages(), inherited.FlagUsagesWrapped(80),
+			local.FlagUsages(), wrappedUsages(local),
+			inherited.FlagUsages(), wrappedUsages(inherited),
 		).WriteString(out, text.String())
 		return err
 	}
+}
+
+// wrappedUsages lists flags in 80 columns. It shows a switch without pflag's suffix [=true|false], which would narrow all descriptions.
+func wrappedUsages(flags *pflag.FlagSet) string {
+	shown := &pflag.FlagSet{SortFlags: flags.SortFlags}
+	flags.VisitAll(func(f *pflag.Flag) {
+		plain := *f
+		if f.Value.Type() == "bool" {
+			plain.Value = struct{ pflag.Value }{f.Value} // hides the method IsBoolFlag
+		}
+		shown.AddFlag(&plain)
+	})
+	return shown.FlagUsagesWrapped(80)
 }

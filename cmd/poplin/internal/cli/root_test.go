@@ -58,6 +58,9 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		if c.Runnable() && c.Example == "" {
 			t.Errorf("%s has no example", c.CommandPath())
 		}
+		if strings.Contains(c.UsageString(), "[=true") {
+			t.Errorf("%s --help shows a switch with a value", c.CommandPath())
+		}
 		for line := range strings.Lines(c.Long + "\n" + c.UsageString()) {
 			if utf8.RuneCountInString(strings.TrimRight(line, "\n")) > 80 {
 				t.Errorf("%s --help has a line of more than 80 characters: %s", c.CommandPath(), line)

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -108,7 +109,16 @@ func newSiteAddCommand() *cobra.Command {
 	flags.String("publish", "", "`port` of the host in the compose file to open to everybody, such as 2222 or 53/udp; repeatable")
 	given = recordSiteFlags(flags)
 	flags.BoolVar(&isEncrypted, "encrypt", false, "commit env files and secrets encrypted; needs sops, and asks the node for its key")
+	c.SetFlagErrorFunc(explainPort)
 	return c
+}
+
+// explainPort names the range of --port. pflag says "must be a non-negative integer" also for one that is too large.
+func explainPort(_ *cobra.Command, err error) error {
+	if invalid, is := errors.AsType[*pflag.InvalidValueError](err); is && invalid.GetFlag().Name == "port" {
+		return fmt.Errorf("--port must be a number from 1 to 65535, but is %q", invalid.GetValue())
+	}
+	return err
 }
 
 func encrypt(c *cobra.Command, dir string, files map[string]string) error {

@@ -190,6 +190,7 @@ func TestSiteAddRefuses(t *testing.T) {
 		"b.example.com --compose compose/a":                        "would admit everybody",
 		"b.example.com --compose ../range --node beta --port 91":   "out of that range",
 		"b.example.com --compose ../range --node beta --port 8080": "that of the container is 80",
+		"b.example.com --compose ../a --port 70000":                "from 1 to 65535",
 		"192.0.2.1 --compose ../a":                                 "not a DNS name",
 		"b.example.com --compose ../a --user a:b":                  "--user",
 		"b.example.com --compose ../a --user=":                     "--user is empty",
