@@ -63,10 +63,21 @@ type jsonReader struct {
 // explain converts a syntax error of the decoder.
 func (r *jsonReader) explain(err error) Error {
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		r.moveTo(int(syntax.Offset) - 1)
+		r.moveTo(r.startOfInvalid(syntax))
 		return errorAt(Position{r.Line, r.Column, 1}, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return errorAt(lastText(r.content), "the file ends inside a JSON value")
+}
+
+// startOfInvalid returns the offset of the character or the escape that an error quotes. The error's own offset is the end of it.
+func (r *jsonReader) startOfInvalid(err *json.SyntaxError) int {
+	read := r.content[:err.Offset]
+	if strings.HasPrefix(err.Error(), "invalid escape sequence") {
+		return bytes.LastIndexByte(read, '\\')
+	}
+
+	_, size := utf8.DecodeLastRune(read)
+	return len(read) - size
 }
 
 // moveTo counts lines and columns up to an offset.
