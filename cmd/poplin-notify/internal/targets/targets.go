@@ -174,7 +174,7 @@ func parseURL(text string) (*url.URL, error) {
 
 	u, err := url.Parse(text)
 	if err != nil {
-		return nil, errors.New("the URL is malformed: check its host and port, and percent-encode characters such as / ? % in a password")
+		return nil, errors.New("the URL is malformed: check its host and port, and percent-encode all but a-z, A-Z and 0-9 in a password")
 	}
 	if u.Hostname() == "" && u.Scheme != "logger" && u.Scheme != "pagerduty" {
 		return nil, errors.New("the URL has no host")
