@@ -212,6 +212,14 @@ func TestProjectMoveEditsOnlyItsProject(t *testing.T) {
 	}
 }
 
+func TestProjectMoveLeavesTheSourceAloneWithoutItsTarget(t *testing.T) {
+	takeOrders := projectHosts(t, api.Project{Hosts: []api.ProjectHost{projectHost("alpha", api.ProjectOK)}}, "")
+	switchOff(t, "beta")
+
+	expectCommand(t, exit.Runtime, "cannot reach the node beta", "project", "move", "shop", "--to", "beta")
+	wantOrders(t, takeOrders())
+}
+
 func TestProjectGuessesNoNameForAnOlderDaemon(t *testing.T) {
 	takeOrders := projectHosts(t, api.Project{Path: "compose/shop", Hosts: shopEverywhere.Hosts}, "")
 

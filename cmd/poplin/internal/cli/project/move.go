@@ -100,33 +100,37 @@ func (t *target) move(ctx context.Context, from, to string, force bool) error {
 	}
 
 	// Each host must see the end of the other, so this process closes its copies of the pipes early.
-	start := func(order deploy.Order, in, out *os.File) <-chan error {
+	start := func(order deploy.Order, in, out *os.File) (<-chan error, error) {
 		defer in.Close()
-		done := make(chan error, 1)
 
 		wait, err := t.start(ctx, order, remote.Streams{In: in, Out: out})
 		if err != nil {
 			out.Close()
-			done <- err
-			return done
+			return nil, err
 		}
 
+		done := make(chan error, 1)
 		go func() {
 			defer out.Close()
 			done <- wait()
 		}()
-		return done
+		return done, nil
 	}
 
-	received := start(t.order(deploy.Receive, to), dataOut, signalsIn)
-	if len(received) > 0 {
-		return cmp.Or(<-received, dataIn.Close(), signalsOut.Close())
+	received, err := start(t.order(deploy.Receive, to), dataOut, signalsIn)
+	if err != nil {
+		return cmp.Or(err, dataIn.Close(), signalsOut.Close())
 	}
 
 	order := t.order(deploy.Move, from)
 	order.Peer = to
 	order.Force = force
-	sendErr := <-start(order, signalsOut, dataIn)
+
+	// The source succeeds only after the target has confirmed its copy, so the source's result decides.
+	sent, sendErr := start(order, signalsOut, dataIn)
+	if sendErr == nil {
+		sendErr = <-sent
+	}
 	receiveErr := <-received
 
 	if sendErr == nil || ctx.Err() != nil {
