@@ -75,10 +75,13 @@ func (s *Server) listen() {
 
 // serve starts a server on a socket of a listener. When Run ends, the server replies
 // to the queries that it has read, and then closes the socket.
+//
+// Queries wait in the socket until Run has read the upstreams. Without upstreams, a name outside
+// of the cluster would get SERVFAIL. In an inherited socket, they also wait for the zone.
 func (s *Server) serve(l *listener, socket io.Closer, run func(context.Context, *listener) error) {
 	s.group.Go(func() {
 		defer socket.Close()
-		if l.inherited && !(wake.Wait(s.ctx, s.zone.Loaded()) && wake.Wait(s.ctx, s.upstreamsKnown)) {
+		if !wake.Wait(s.ctx, s.upstreamsKnown) || l.inherited && !wake.Wait(s.ctx, s.zone.Loaded()) {
 			return // the queries wait for the next server
 		}
 		ctx, cancel := context.WithCancel(s.ctx)

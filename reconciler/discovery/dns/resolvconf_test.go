@@ -6,8 +6,10 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	wire "github.com/miekg/dns"
+	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
@@ -41,6 +43,63 @@ func waitForUpstreams(t *testing.T, server *dns.Server, want string) {
 		}
 		return strings.Join(got, ", ") == want
 	})
+}
+
+// TestFirstQueriesWaitForUpstreams sends queries after the server has opened its sockets, and before
+// it has read resolv.conf. That file is a pipe, so the test decides when the server can read it.
+func TestFirstQueriesWaitForUpstreams(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	newUpstreamAt(t, port53("127.0.0.3"), address(60))
+	if err := unix.Mkfifo("/run/resolv.conf", 0o644); err != nil {
+		t.Fatal(err)
+	}
+	_, at := startServer(t, zoneOf(), dns.Settings{ResolvConf: "/run/resolv.conf"})
+
+	pipe, err := os.OpenFile("/run/resolv.conf", os.O_WRONLY, 0) // returns when the server opens it
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pipe.Close()
+
+	// Later reads get a plain file.
+	const text = "nameserver 127.0.0.3\n"
+	if err := os.Remove("/run/resolv.conf"); err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, "/run/resolv.conf", text)
+
+	var clients []*wire.Conn
+	for _, network := range []string{"udp", "tcp"} {
+		client, err := wire.Dial(network, at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		clients = append(clients, client)
+
+		if err := client.WriteMsg(new(wire.Msg).SetQuestion("example.com.", wire.TypeA)); err != nil {
+			t.Fatal(err)
+		}
+		_ = client.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
+		if reply, err := client.ReadMsg(); err == nil {
+			t.Fatalf("%s: a reply without upstreams: %v", network, reply)
+		}
+	}
+
+	if _, err := pipe.WriteString(text); err != nil {
+		t.Fatal(err)
+	}
+	pipe.Close()
+
+	for _, client := range clients {
+		_ = client.SetReadDeadline(time.Now().Add(wait))
+		if reply, err := client.ReadMsg(); err != nil || len(reply.Answer) != 1 {
+			t.Errorf("%s: %v, %v", client.LocalAddr().Network(), reply, err)
+		}
+	}
 }
 
 func TestUnusualNameservers(t *testing.T) {
