@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -222,7 +223,7 @@ func (f *Follower) accept(next *Revision, tree source.Tree, network string) {
 	}
 }
 
-// Acknowledge accepts the revision that is held back, named by its identifier or
+// Acknowledge accepts the revision that is held back, named by its identifier, commit or
 // digest.
 func (f *Follower) Acknowledge(id string) error {
 	if err := f.acceptHeld(id); err != nil {
@@ -238,7 +239,7 @@ func (f *Follower) acceptHeld(id string) error {
 	switch {
 	case f.held == nil:
 		return fmt.Errorf("no revision is held back")
-	case id != f.held.next.ID && id != f.held.since && id != f.held.next.Digest && id != f.held.tree.Revision:
+	case !progress.WantedRevision(id).Identifies(f.held.next.ID, f.held.since, f.held.next.Digest, f.held.tree.Revision):
 		return fmt.Errorf("revision %s is held back, not %s", f.held.next.ID, id)
 	}
 	f.accept(f.held.next, f.held.tree, f.held.Network)

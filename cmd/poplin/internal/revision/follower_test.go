@@ -238,6 +238,37 @@ func TestHoldBackRemovals(t *testing.T) {
 	s.wantRevisions("r2", "", "")
 }
 
+// TestAcknowledgeByCommit names a revision that is held back as git prints its commit.
+func TestAcknowledgeByCommit(t *testing.T) {
+	const commit = "88ab01d5c3f9e27a6b40d1f8c2e95a7b3d604f1e"
+
+	for id, isAccepted := range map[string]bool{
+		"main@88ab01d": true, commit[:7]: true, commit[:12]: true, commit: true,
+		"": false, commit[:6]: false, "88ab01e": false, "main": false, "next@88ab01d": false,
+	} {
+		s := newFixture(t)
+		s.writeFiles(files(20))
+		s.offer("r1")
+
+		s.writeFiles(files(5))
+		tree, err := source.Read(s.dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tree.Branch, tree.Revision = "main", commit
+		s.follower.Offer(source.Snapshot{Tree: tree, State: source.StateOK})
+
+		if err := s.follower.Acknowledge(id); (err == nil) != isAccepted {
+			t.Errorf("ack %q: %v", id, err)
+		}
+		if isAccepted {
+			s.wantRevisions("main@88ab01d", "", "")
+		} else {
+			s.wantRevisions("r1", "", "main@88ab01d")
+		}
+	}
+}
+
 func TestHeldRevisionIsSuperseded(t *testing.T) {
 	s := newFixture(t)
 	s.writeFiles(files(20))

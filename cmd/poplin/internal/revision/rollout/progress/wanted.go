@@ -16,9 +16,12 @@ import (
 // WantedRevision is a revision as the user names it: in full, or by a prefix of its commit.
 type WantedRevision string
 
+// shortCommit is the length of an abbreviated commit.
+const shortCommit = 7
+
 // CommitIn returns the abbreviated commit in a label of status, or "".
 func CommitIn(label string) string {
-	if len(label) == 7 && strings.Trim(label, "0123456789abcdef") == "" {
+	if len(label) == shortCommit && strings.Trim(label, "0123456789abcdef") == "" {
 		return label // a commit without a branch
 	}
 
@@ -31,6 +34,16 @@ func (w WantedRevision) Is(label string) bool {
 	commit := CommitIn(label)
 	revision := string(w)
 	return label == revision || commit != "" && (strings.HasPrefix(commit, revision) || strings.HasPrefix(revision, commit))
+}
+
+// Identifies reports whether one of the labels names the revision. Unlike Is, it takes no shorter commit
+// than status shows, so that an empty or mistyped argument cannot accept a revision.
+func (w WantedRevision) Identifies(labels ...string) bool {
+	if len(w) < shortCommit {
+		return w != "" && slices.Contains(labels, string(w))
+	}
+
+	return slices.ContainsFunc(labels, w.Is)
 }
 
 // lacksRevision reports whether a peer that has the documents of this node has them from another revision.

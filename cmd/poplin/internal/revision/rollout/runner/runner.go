@@ -21,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -187,7 +188,7 @@ func (r *Runner) Retry(id string) bool {
 	if p == nil || s.Network != p.Network || s.Phase != record.PhaseFailed {
 		return false
 	}
-	if id != p.Revision && id != p.Digest && id != r.current.Since {
+	if !progress.WantedRevision(id).Identifies(p.Revision, p.Digest, r.current.Since) {
 		return false
 	}
 
