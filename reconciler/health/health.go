@@ -1,10 +1,11 @@
 // Package health determines which of this node's pods are ready. A pod with
 // readiness probes is ready when all of them succeed, by the rules of Kubernetes.
-// A pod without probes is ready when all of its declared TCP ports have a
+// Unlike there, a probe whose port has no listener fails at once, whatever its
+// threshold. A pod without probes is ready when all of its declared TCP ports have a
 // listener, or at once if it declares none.
 //
 // All probes run in the pod's network namespace, so they need no route and no
-// firewall rule. Each probe has its own goroutine. Without probes, the kernel
+// firewall rule. Each probe has its own goroutine. The kernel
 // is polled for listeners with one request per port (diag.go), because it
 // reports no events for listen(2).
 package health
@@ -75,6 +76,8 @@ type checker interface {
 type portCheck interface {
 	// missing returns the ports without a listener at any of the addresses.
 	missing(addresses []netip.Addr, ports []uint16) ([]uint16, error)
+	// elsewhere returns the address that a listener of a missing port is bound to. It is invalid if there is none.
+	elsewhere(port uint16) netip.Addr
 	Close() error
 }
 

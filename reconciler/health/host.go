@@ -71,11 +71,11 @@ func address(pod Pod, at netip.Addr, port uint16) (netip.AddrPort, error) {
 func (h *host) openPortCheck(pod Pod) (portCheck, error) {
 	var out portCheck
 	err := h.inNetns(pod, func() error {
-		link := linkWith(pod.Addresses)
+		link, local := linkWith(pod.Addresses)
 		if link == 0 && pod.Netns != "" {
 			return errors.New("the pod's address is not on a link yet")
 		}
-		d, err := openDiag(link)
+		d, err := openDiag(link, local...)
 		if errors.Is(err, errNoDiag) {
 			out = assumeListening{}
 			return nil
@@ -91,26 +91,33 @@ func (h *host) openPortCheck(pod Pod) (portCheck, error) {
 
 // linkWith returns the index of the thread's link with one of the addresses.
 // It is 0 for none and for loopback, which receives nothing from outside.
-func linkWith(addresses []netip.Addr) int {
+// all has the addresses of all links that are not link-local.
+func linkWith(addresses []netip.Addr) (index int, all []netip.Addr) {
 	links, err := net.Interfaces()
 	if err != nil {
-		return 0
+		return 0, nil
 	}
+
 	for _, l := range links {
-		if l.Flags&net.FlagLoopback != 0 {
-			continue
-		}
 		linkAddresses, err := l.Addrs()
 		if err != nil {
 			continue
 		}
+
 		for _, a := range linkAddresses {
-			if p, err := netip.ParsePrefix(a.String()); err == nil && slices.Contains(addresses, p.Addr()) {
-				return l.Index
+			p, err := netip.ParsePrefix(a.String())
+			if err != nil {
+				continue
+			}
+			if index == 0 && l.Flags&net.FlagLoopback == 0 && slices.Contains(addresses, p.Addr()) {
+				index = l.Index
+			}
+			if !p.Addr().IsLinkLocalUnicast() {
+				all = append(all, p.Addr())
 			}
 		}
 	}
-	return 0
+	return index, all
 }
 
 // assumeListening reports a listener on every port, for kernels without
@@ -118,6 +125,7 @@ func linkWith(addresses []netip.Addr) int {
 type assumeListening struct{}
 
 func (assumeListening) missing([]netip.Addr, []uint16) ([]uint16, error) { return nil, nil }
+func (assumeListening) elsewhere(uint16) netip.Addr                      { return netip.Addr{} }
 func (assumeListening) Close() error                                     { return nil }
 
 // connect opens a TCP connection from a pod's namespace. The dialer creates the

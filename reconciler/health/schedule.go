@@ -53,6 +53,9 @@ func (s *schedule) first() time.Duration {
 	return d
 }
 
+// restart makes the probe not ready, and as frequent as that of a new pod. The server has ended, or a new one has begun.
+func (s *schedule) restart() { *s = schedule{probe: s.probe} }
+
 // record records a result and returns whether the probe is now ready.
 func (s *schedule) record(success bool) bool {
 	if s.streak > 0 && success == s.lastResult {

@@ -51,6 +51,8 @@ func (f *fake) missing(_ []netip.Addr, ports []uint16) ([]uint16, error) {
 	return slices.DeleteFunc(slices.Clone(ports), func(p uint16) bool { return !slices.Contains(f.closedPorts, p) }), nil
 }
 
+func (f *fake) elsewhere(uint16) netip.Addr { return netip.Addr{} }
+
 func (f *fake) Close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -112,22 +112,44 @@ func (p *Prober) setVerdict(w *watch, i int, v verdict) {
 	wake.Signal(p.changes)
 }
 
-// runProbe runs one probe periodically.
+// runProbe runs one probe periodically, and when its port opens or closes.
 func (p *Prober) runProbe(ctx context.Context, w *watch, i int) {
 	probe := w.pod.Probes[i]
 	s := newSchedule(probe, p.verdict(w, i).ready)
-	for delay := s.first(); pause(ctx, delay); delay = s.next() {
+	port := p.newProbedPort(w.pod, probe)
+	defer port.close()
+
+	if !pause(ctx, s.first()) {
+		return
+	}
+	port.poll()
+
+	for wasClosed := false; ; {
 		err := p.probeOnce(ctx, w.pod, probe)
 		if ctx.Err() != nil {
 			return
 		}
+
+		isClosed := port.explains(err)
+		if isClosed != wasClosed {
+			s.restart()
+		}
+		wasClosed = isClosed
+
 		v := verdict{ready: s.record(err == nil)}
-		if err != nil {
+		switch {
+		case isClosed && port.advice != "":
+			v.reason = describe(probe) + ": " + port.advice
+		case err != nil:
 			v.reason = describe(probe) + ": " + err.Error()
-		} else if !v.ready {
+		case !v.ready:
 			v.reason = fmt.Sprintf("%s: has not succeeded %d times in a row yet", describe(probe), probe.SuccessThreshold)
 		}
 		p.setVerdict(w, i, v)
+
+		if !port.await(ctx, s.next()) {
+			return
+		}
 	}
 }
 
@@ -156,62 +178,6 @@ func (p *Prober) probeOnce(ctx context.Context, pod Pod, probe schema.Probe) err
 func isTimeout(err error) bool {
 	var timeout interface{ Timeout() bool }
 	return errors.As(err, &timeout) && timeout.Timeout()
-}
-
-// runListenerCheck checks a pod's ports for listeners periodically.
-func (p *Prober) runListenerCheck(ctx context.Context, w *watch) {
-	var open portCheck
-	defer func() {
-		if open != nil {
-			open.Close()
-		}
-	}()
-	ready := p.verdict(w, 0).ready
-	for since := time.Now(); ; {
-		missing, err := p.checkListeners(&open, w.pod)
-		v := verdict{ready: len(missing) == 0, reason: notListening(missing)}
-		if err != nil {
-			v = verdict{ready: ready, reason: "cannot check the TCP ports: " + err.Error()}
-		}
-		if v.ready != ready {
-			ready, since = v.ready, time.Now()
-		}
-		p.setVerdict(w, 0, v)
-		if !pause(ctx, listenInterval(ready && err == nil, time.Since(since))) {
-			return
-		}
-	}
-}
-
-// checkListeners checks a pod's ports once. It opens the check if necessary
-// and closes it after an error.
-func (p *Prober) checkListeners(open *portCheck, pod Pod) ([]uint16, error) {
-	if *open == nil {
-		l, err := p.checker.openPortCheck(pod)
-		if err != nil {
-			return nil, err
-		}
-		if l == (assumeListening{}) {
-			p.noDiagWarning.Do(func() {
-				p.log.Warn("cannot check listening ports, so pods without probes are ready at once", "reason", errNoDiag)
-			})
-		}
-		*open = l
-	}
-	missing, err := (*open).missing(pod.Addresses, pod.TCPPorts)
-	if err != nil {
-		(*open).Close()
-		*open = nil
-	}
-	return missing, err
-}
-
-func notListening(ports []uint16) string {
-	words := make([]string, len(ports))
-	for i, port := range ports {
-		words[i] = fmt.Sprint(port)
-	}
-	return "nothing listens on TCP port " + strings.Join(words, ", ")
 }
 
 // pause waits for d. It returns false if ctx ends first.
