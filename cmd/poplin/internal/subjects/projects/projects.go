@@ -6,7 +6,7 @@
 //	moves.go                when a former host may remove a project
 //	data.go, memory.go      whether a new host would start without data, also if the former one has died
 //	copies.go               what commands have stopped or imported, and how to go on
-//	drain.go                when a container may stop
+//	drain.go                which containers are drained
 //	listeners.go            whether Services can reach a new container
 //	outages.go              which alerts a deployment explains
 //	questions.go            what nodes ask each other
@@ -24,6 +24,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/drains"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -37,7 +38,7 @@ const (
 	// bootTime takes its place at the start of a daemon whose predecessor had a deployer. That starts after Docker.
 	bootTime = 3 * time.Minute
 
-	// busyInterval is the time between two steps of a claim or a drain.
+	// busyInterval is the time between two steps of a claim.
 	busyInterval = 200 * time.Millisecond
 )
 
@@ -78,7 +79,7 @@ type Projects struct {
 
 	mu         sync.Mutex
 	deployer   deployer
-	drains     map[string]*drain // by the ID of the container
+	drains     map[string]*drains.Drain // by the ID of the container
 	excuses    map[record.ServiceHash]excuse
 	placements map[schema.Name]*placement
 	memory     memory

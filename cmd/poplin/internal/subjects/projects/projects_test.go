@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -19,11 +18,11 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/drains"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/sockets"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -279,23 +278,23 @@ func TestDrain(t *testing.T) {
 		change func(a, b *testNode)
 		takes  time.Duration
 	}{
-		"all have turned away": {func(_, _ *testNode) {}, busyInterval},
+		"all have turned away": {func(_, _ *testNode) {}, drains.Interval},
 		"no endpoint":          {func(a, _ *testNode) { a.applied.Result.Services = nil }, 0},
-		"no round yet":         {func(a, _ *testNode) { a.applied.Inputs.Draining = nil }, maxDrain},
-		"own proxy lags":       {func(a, _ *testNode) { a.proxies = view.View{} }, maxDrain},
-		"peer's proxy lags":    {func(_, b *testNode) { b.proxies = view.View{} }, maxDrain},
-		"peer's kernel lags":   {func(_, b *testNode) { b.applied = lastRound{} }, maxDrain},
-		"dead peer":            {func(_, b *testNode) { b.member.State = record.Failed }, busyInterval},
+		"no round yet":         {func(a, _ *testNode) { a.applied.Inputs.Draining = nil }, drains.Limit},
+		"own proxy lags":       {func(a, _ *testNode) { a.proxies = view.View{} }, drains.Limit},
+		"peer's proxy lags":    {func(_, b *testNode) { b.proxies = view.View{} }, drains.Limit},
+		"peer's kernel lags":   {func(_, b *testNode) { b.applied = lastRound{} }, drains.Limit},
+		"dead peer":            {func(_, b *testNode) { b.member.State = record.Failed }, drains.Interval},
 		"unknown clients": {func(a, _ *testNode) {
 			a.o.Enter = func(string, func() error) error { return errors.ErrUnsupported }
-		}, maxDrain},
+		}, drains.Limit},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b := drainedPair()
 			test.change(a, b)
 
 			began := time.Now()
-			for time.Since(began) <= maxDrain {
+			for time.Since(began) <= drains.Limit {
 				a.receive(deploy.Report{Drain: []string{"old"}})
 				pause := a.advanceDrains(t.Context())
 				if a.feed().Pods["old"] == (deploy.Pod{Drained: true}) {
@@ -361,31 +360,4 @@ func TestUnreadProjectsAreNotRemoved(t *testing.T) {
 			t.Errorf("with %q: %+v", field, got)
 		}
 	}
-}
-
-func TestClientsAreFound(t *testing.T) {
-	server := netip.MustParseAddr("127.66.0.2")
-	listener, err := net.Listen("tcp", server.String()+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-
-	check := func(at netip.Addr, want bool) {
-		t.Helper()
-		if table, err := sockets.Read(schema.TCP); err != nil || hasClient(table, []netip.Addr{at}) != want {
-			t.Errorf("a client at %s: want %v; error %v", at, want, err)
-		}
-	}
-	check(server, false)
-
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: server.Next().AsSlice()}}
-	conn, err := dialer.Dial("tcp", listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-
-	check(server, true)
-	check(server.Next(), false)
 }

@@ -21,11 +21,10 @@ type topic string
 
 const (
 	topicTurns  topic = "project-turns"
-	topicDrains topic = "project-drains"
 	topicStatus topic = "project-status"
 )
 
-// Answer answers the question of a peer about projects. It returns nil for other questions.
+// Answer answers the question of a peer about projects or drains. It returns nil for other questions.
 func (p *Projects) Answer(_ context.Context, body json.RawMessage) (answer json.RawMessage) {
 	var q question
 	if json.Unmarshal(body, &q) != nil {
@@ -36,16 +35,16 @@ func (p *Projects) Answer(_ context.Context, body json.RawMessage) (answer json.
 	switch q.Topic {
 	case topicTurns:
 		answer, _ = json.Marshal(p.answerTurns(q.From))
-	case topicDrains:
-		answer, _ = json.Marshal(p.answerDrains(q.From))
 	case topicStatus:
 		answer, _ = json.Marshal(p.answerStatus(q.From))
+	default:
+		answer = p.drainer(p.lastRound()).Answer(body)
 	}
 	return answer
 }
 
 // ask sends a question to those of some nodes that can answer it, and returns the valid answers by node.
-func ask[T turnAnswer | drainAnswer | statusAnswer](
+func ask[T turnAnswer | statusAnswer](
 	ctx context.Context, p *Projects, nodes []string, t topic, timeout time.Duration,
 ) map[string]*T {
 	var asked []string

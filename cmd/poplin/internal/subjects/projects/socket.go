@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/drains"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
 )
@@ -137,7 +138,7 @@ func (p *Projects) feed() deploy.Feed {
 	for _, c := range p.applied.containers {
 		if c.Engine == schema.Docker {
 			d, name := p.drains[c.ID], c.PodName()
-			f.Pods[c.ID] = deploy.Pod{NotReady: p.applied.notReady(name, probed[name].Reason), Drained: d != nil && d.isDone.Load()}
+			f.Pods[c.ID] = deploy.Pod{NotReady: p.applied.notReady(name, probed[name].Reason), Drained: d != nil && d.IsDone()}
 		}
 	}
 	p.mu.Unlock()
@@ -148,7 +149,7 @@ func (p *Projects) feed() deploy.Feed {
 
 // notReady returns why Services cannot use a pod of this node, or "".
 func (r lastRound) notReady(name schema.Name, probeFailure string) string {
-	switch pod, found := findPod(r.Result.View.Self.Pods, name); {
+	switch pod, found := drains.FindPod(r.Result.View.Self.Pods, name); {
 	case !found:
 		return "it has not become a pod; `poplin status` says why"
 	case pod.Ready:
