@@ -116,6 +116,8 @@ type EndpointSlice struct {
 	Endpoints []SliceEndpoint
 	// ThroughNode is the annotation poplin/reach: through-node. Other nodes reach each endpoint through its NodeName.
 	ThroughNode bool `json:",omitempty"`
+	// Probe is the readinessProbe of each endpoint, or nil. It has TCP or HTTP, without a host.
+	Probe *Probe `json:",omitempty"`
 }
 
 // SlicePort is a port of every endpoint of a slice.
@@ -135,4 +137,9 @@ type SliceEndpoint struct {
 	Zone        string
 	Hostname    string
 	Place       Place
+}
+
+// MayServe reports whether the conditions let the endpoint take connections. Only such endpoints are probed.
+func (e SliceEndpoint) MayServe() bool {
+	return e.Ready && !e.Terminating || e.Serving && e.Terminating
 }

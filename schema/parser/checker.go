@@ -179,6 +179,7 @@ func (c *checker) effectRules(names []schema.Name) {
 	c.services.throughNodeRule(nodes)
 	c.services.environmentRule()
 	c.services.entriesRule()
+	c.services.probeRateRule(nodes)
 
 	c.routes.routeRules(config, services, c.files.silent)
 	c.routes.proxyRules(c.pods.selected, services, config.Certificates)

@@ -1,7 +1,9 @@
 package parser_test
 
 import (
+	"fmt"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,5 +55,48 @@ spec:
 	}, socket, command, get}
 	if diff := cmp.Diff(want, config.Pods[0].Probes, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
 		t.Error(diff)
+	}
+}
+
+// TestSliceProbeLimits checks the defaults of a slice's probe, and each limit at its value and above it.
+func TestSliceProbeLimits(t *testing.T) {
+	for _, test := range []struct {
+		nodes, endpoints, period int
+		want                     string
+	}{
+		{0, 100, 0, ""},
+		{0, 101, 0, "each node send 101.0 probes a second, and the limit is 100"},
+		{0, 1000, 10, ""},
+		{0, 1001, 60, "probe 1001 endpoints in all, and the limit is 1000"},
+		{100, 1, 0, ""},
+		{101, 1, 0, "101 nodes would send each endpoint more than 100 probes a second; set periodSeconds to at least 2"},
+		{101, 1, 2, ""},
+	} {
+		var b strings.Builder
+		for i := range test.nodes {
+			fmt.Fprintf(&b, "{apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: n%d}, spec: {addresses: [192.0.2.%d]}}\n---\n", i, i+1)
+		}
+		fmt.Fprintf(&b, "apiVersion: discovery.k8s.io/v1\nkind: EndpointSlice\nmetadata: {name: db}\naddressType: IPv4\n"+
+			"ports: [{name: sql, port: 5432}]\nreadinessProbe: {tcpSocket: {port: sql}, periodSeconds: %d}\nendpoints:\n", test.period)
+		for i := range test.endpoints {
+			fmt.Fprintf(&b, "- addresses: [172.16.%d.%d]\n", i/250, i%250+1)
+		}
+
+		files := []schema.File{{Path: "cluster.yaml", Content: []byte(base)}, {Path: "db.yaml", Content: []byte(b.String())}}
+		config, diagnostics := newParser(t).Parse(files)
+		if (config == nil) != (test.want != "") || !strings.Contains(fmt.Sprint(diagnostics), test.want) {
+			t.Errorf("%+v: %v", test, diagnostics)
+		}
+		if config == nil {
+			continue
+		}
+
+		want := &schema.Probe{
+			TCP: &schema.TCPProbe{Port: 5432}, Period: time.Duration(max(1, test.period)) * time.Second, Timeout: time.Second,
+			SuccessThreshold: 1, FailureThreshold: 3,
+		}
+		if diff := cmp.Diff(want, config.Slices[0].Probe, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
+			t.Error(diff)
+		}
 	}
 }

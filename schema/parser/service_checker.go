@@ -21,6 +21,7 @@ type serviceChecker struct {
 	servicesByLabel  map[label][]*document // by the rarest label of the selector
 	slicesByService  map[schema.Name][]*document
 	throughNodes     []*document // the slices for which isThroughNode is true, sorted
+	probed           []*document // the slices for which isProbed is true, sorted
 
 	entries  int                                // of all services, see countEntries
 	warnings map[schema.Name]schema.Diagnostics // of serviceRules
@@ -31,6 +32,7 @@ func (c *serviceChecker) apply(d *changes) {
 	c.services = d.services.applyInPlace(c.services, compareDocuments)
 	c.slices = d.slices.applyInPlace(c.slices, compareDocuments)
 	c.throughNodes = d.slices.filter((*document).isThroughNode).apply(c.throughNodes, compareDocuments)
+	c.probed = d.slices.filter((*document).isProbed).apply(c.probed, compareDocuments)
 	applyByKey(c.slicesByService, d.slices, func(doc *document) []schema.Name { return []schema.Name{doc.serviceName()} }, compareDocuments)
 
 	for _, doc := range d.services.removed {

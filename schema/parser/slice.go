@@ -39,6 +39,7 @@ func (c *conversion) slice() (_ schema.EndpointSlice, repeated []int) {
 		Ports:   c.slicePorts("/ports", c.root.List("ports")),
 	}
 	out.ThroughNode = c.meta.Annotations[reachAnnotation] == throughNode
+	out.Probe = c.sliceProbe(&out)
 	if out.Service == "" {
 		at := syntax.Pointer("/metadata/labels")
 		if c.root.At(at) == nil {

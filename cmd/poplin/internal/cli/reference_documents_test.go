@@ -62,6 +62,7 @@ var sharedTypes = map[string]string{
 	"policyPeer":      "Policy peer",
 	"policyPort":      "Policy port",
 	"probe":           "Probe",
+	"sliceProbe":      "Slice probe",
 }
 
 // The preface covers a field of standardFields, unless its description says more than standardDescription.

@@ -72,3 +72,16 @@ apiVersion: v1
 kind: Pod
 metadata: {name: without-node, namespace: shop}
 spec: {containers: [{name: web}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: legacy}
+spec: {ports: [{port: 80}]}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: legacy, labels: {kubernetes.io/service-name: legacy}, annotations: {poplin/reach: directly}}
+addressType: IPv4
+ports: [{port: 80}]
+readinessProbe: {tcpSocket: {port: 80}}
+endpoints: [{addresses: [198.51.100.80]}]
