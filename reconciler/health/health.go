@@ -8,6 +8,9 @@
 // firewall rule. Each probe has its own goroutine. The kernel
 // is polled for listeners with one request per port (diag.go), because it
 // reports no events for listen(2).
+//
+// Endpoints runs the same probes for the endpoints of EndpointSlices, from the host's
+// network namespace.
 package health
 
 import (

@@ -140,7 +140,16 @@ func (h *host) connect(ctx context.Context, pod Pod, to netip.AddrPort) (net.Con
 		err = errno // without the address and the names of system calls
 	}
 	if err != nil {
-		return nil, fmt.Errorf("connecting to %s: %w", to, err)
+		return nil, connectError{to, err}
 	}
 	return c, nil
 }
+
+// connectError is the error of a connection that was not established.
+type connectError struct {
+	to  netip.AddrPort
+	err error
+}
+
+func (e connectError) Error() string { return fmt.Sprintf("connecting to %s: %v", e.to, e.err) }
+func (e connectError) Unwrap() error { return e.err }

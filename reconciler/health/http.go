@@ -113,5 +113,16 @@ func plainError(err error) error {
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err
 	}
-	return errors.New(clip(err.Error(), 200))
+	if failed, ok := errors.AsType[connectError](err); ok {
+		return failed
+	}
+	return errors.New(clip(withoutPorts(err).Error(), 200))
+}
+
+// withoutPorts removes the addresses from the error of a connection. The client's port would make each reason a new one.
+func withoutPorts(err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Source != nil {
+		return op.Err
+	}
+	return err
 }

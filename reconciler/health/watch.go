@@ -164,9 +164,14 @@ func (p *Prober) probeOnce(ctx context.Context, pod Pod, probe schema.Probe) err
 			return ctx.Err()
 		}
 	}
+	return withTimeout(ctx, probe, func(ctx context.Context) error { return p.checker.probe(ctx, pod, probe) })
+}
+
+// withTimeout calls run with the timeout of a probe.
+func withTimeout(ctx context.Context, probe schema.Probe, run func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, probe.Timeout)
 	defer cancel()
-	err := p.checker.probe(ctx, pod, probe)
+	err := run(ctx)
 	if isTimeout(err) || err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("no answer within %s", probe.Timeout)
 	}

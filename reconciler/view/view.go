@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // View is the cluster as this node sees it. It is immutable.
@@ -58,6 +59,20 @@ type Conditions struct {
 	Unserved []netip.Prefix
 	// Routers is as in record.Info.
 	Routers []string `json:",omitempty"`
+	// FailedEndpoints are the endpoints of EndpointSlices that fail the probes of this node, sorted.
+	FailedEndpoints []FailedEndpoint `json:",omitempty"`
+}
+
+// FailedEndpoint is an endpoint of an EndpointSlice that is not ready because of its probe.
+type FailedEndpoint struct {
+	Slice   schema.Name
+	Address netip.Addr
+	Reason  string
+}
+
+// Compare orders endpoints by slice and address.
+func (e FailedEndpoint) Compare(o FailedEndpoint) int {
+	return cmp.Or(e.Slice.Compare(o.Slice), e.Address.Compare(o.Address))
 }
 
 // Owns reports whether one of a node's subnets contains an address.
