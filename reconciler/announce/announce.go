@@ -13,9 +13,12 @@
 // an Announcer repeats each announcement after 1, 2 and 4 more seconds. While the
 // kernel of an unresponsive node may still answer, the Announcer continues with
 // intervals that double up to a minute.
+//
+// A [Detector] asks the neighbours whether one of them has an announced address, too.
 package announce
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"log/slog"
@@ -39,6 +42,8 @@ type AddressSet struct {
 	Trigger string
 	// Contested says that an unresponsive node may still answer for them.
 	Contested bool
+	// Cluster is the name of the cluster. The probes of its own nodes get no answer.
+	Cluster string
 }
 
 // linkOf returns the link on which an address is announced.
@@ -98,6 +103,14 @@ func (a *Announcer) announcedOn(address netip.Addr) (link string, ok bool) {
 	defer a.mu.Unlock()
 
 	return a.addresses.linkOf(address), slices.Contains(a.addresses.Addresses, address)
+}
+
+// isOwnProbe reports whether an ARP probe is from the Detector of a node in this cluster.
+func (a *Announcer) isOwnProbe(packet []byte) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return bytes.Equal(packet[arpTargetMAC:arpTarget], clusterMark(a.addresses.Cluster))
 }
 
 // Run sends announcements until ctx ends.

@@ -1,11 +1,15 @@
 package announce
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"net"
 	"net/netip"
 	"slices"
 )
+
+// macSize is the length of an Ethernet address in bytes.
+const macSize = 6
 
 // The operations of ARP (RFC 826).
 const (
@@ -38,6 +42,7 @@ const (
 	arpOperation = 6
 	arpSenderMAC = 8
 	arpSender    = 14
+	arpTargetMAC = 18
 	arpTarget    = 24
 	arpSize      = 28
 )
@@ -59,12 +64,81 @@ func probeReply(mac net.HardwareAddr, address netip.Addr, prober net.HardwareAdd
 	return slices.Concat([]byte(arpHeader), []byte{0, arpReply}, mac, address.AsSlice(), prober, netip.IPv4Unspecified().AsSlice())
 }
 
+// clusterMark returns what the nodes of a cluster write into the target MAC address of their probes. Other
+// receivers ignore that field (RFC 5227 section 2.1.1).
+func clusterMark(cluster string) []byte {
+	sum := sha256.Sum256([]byte(cluster))
+	return append([]byte{0x02}, sum[:macSize-1]...) // a locally administered address
+}
+
+// probe returns the ARP packet with which a node of a cluster asks who has an address.
+func probe(mac net.HardwareAddr, address netip.Addr, cluster string) []byte {
+	return slices.Concat([]byte(arpHeader), []byte{0, arpRequest}, mac, netip.IPv4Unspecified().AsSlice(), clusterMark(cluster), address.AsSlice())
+}
+
+// parseProbeReply parses the answer to an ARP probe.
+func parseProbeReply(b []byte) (_ Conflict, ok bool) {
+	if len(b) < arpSize || string(b[:arpOperation]) != arpHeader ||
+		binary.BigEndian.Uint16(b[arpOperation:]) != arpReply || binary.BigEndian.Uint32(b[arpTarget:]) != 0 {
+		return Conflict{}, false
+	}
+	return Conflict{Address: netip.AddrFrom4([4]byte(b[arpSender:])), MAC: net.HardwareAddr(b[arpSenderMAC:arpSender]).String()}, true
+}
+
+// The types, flags and options of neighbour discovery (RFC 4861 section 4).
+const (
+	typeSolicitation  = 135
+	typeAdvertisement = 136
+
+	flagSolicited = 0x40
+	flagOverride  = 0x20
+
+	optionSourceMAC = 1
+	optionTargetMAC = 2
+)
+
+// Offsets in a neighbour solicitation or advertisement, and the unit in which options state their size.
+const (
+	ndFlags      = 4
+	ndTarget     = 8
+	ndOptions    = 24
+	ndOptionUnit = 8
+)
+
+// solicitation returns a neighbour solicitation without its checksum, and the multicast group to send it to.
+func solicitation(mac net.HardwareAddr, address netip.Addr) (message []byte, group [16]byte) {
+	group = netip.MustParseAddr("ff02::1:ff00:0").As16()
+	copy(group[13:], address.AsSlice()[13:])
+
+	return slices.Concat([]byte{typeSolicitation, 0, 0, 0, 0, 0, 0, 0}, address.AsSlice(), []byte{optionSourceMAC, 1}, mac), group
+}
+
+// parseOwnerAdvertisement parses the answer of an address's owner to a solicitation. A proxy, such as another
+// node, clears the override flag (RFC 4861 section 7.2.8), and announcements lack the solicited flag.
+func parseOwnerAdvertisement(b []byte) (_ Conflict, ok bool) {
+	const flags = flagSolicited | flagOverride
+	if len(b) < ndOptions || b[0] != typeAdvertisement || b[ndFlags]&flags != flags {
+		return Conflict{}, false
+	}
+
+	for rest := b[ndOptions:]; len(rest) >= ndOptionUnit; {
+		size := int(rest[1]) * ndOptionUnit
+		if size == 0 || size > len(rest) {
+			break
+		}
+		if rest[0] == optionTargetMAC {
+			return Conflict{Address: netip.AddrFrom16([16]byte(b[ndTarget:])), MAC: net.HardwareAddr(rest[2:][:macSize]).String()}, true
+		}
+		rest = rest[size:]
+	}
+	return Conflict{}, false
+}
+
 // advertisement returns an unsolicited neighbour advertisement without its
 // checksum (RFC 4861 section 4.4). The override flag makes neighbours replace
 // their cache entry.
 func advertisement(mac net.HardwareAddr, address netip.Addr) []byte {
-	const kind, override, targetLinkLayer = 136, 0x20, 2
-	b := []byte{kind, 0, 0, 0, override, 0, 0, 0}
+	b := []byte{typeAdvertisement, 0, 0, 0, flagOverride, 0, 0, 0}
 	b = append(b, address.AsSlice()...)
-	return append(append(b, targetLinkLayer, 1), mac...)
+	return append(append(b, optionTargetMAC, 1), mac...)
 }

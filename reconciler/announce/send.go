@@ -11,8 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// macSize is the length of an Ethernet address in bytes.
-const macSize = 6
+// ndHopLimit is the hop limit of neighbour discovery.
+const ndHopLimit = 255
+
+// broadcast returns the broadcast address of Ethernet as packet sockets take it.
+func broadcast() [8]byte { return [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} }
 
 // Send announces once, to the neighbours on a link, that this host has an
 // address. It needs CAP_NET_RAW. It does nothing on a link without Ethernet
@@ -43,7 +46,7 @@ func sendARP(l *net.Interface, address netip.Addr) error {
 		return err
 	}
 	defer unix.Close(fd)
-	to := &unix.SockaddrLinklayer{Ifindex: l.Index, Halen: macSize, Addr: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}}
+	to := &unix.SockaddrLinklayer{Ifindex: l.Index, Halen: macSize, Addr: broadcast()}
 	return errors.Join(
 		unix.Sendto(fd, arpFrame(arpRequest, l.HardwareAddr, address), 0, to),
 		unix.Sendto(fd, arpFrame(arpReply, l.HardwareAddr, address), 0, to))
@@ -57,7 +60,7 @@ func sendAdvertisement(l *net.Interface, address netip.Addr) error {
 	}
 	defer unix.Close(fd)
 	// Neighbours discard other hop limits (RFC 4861 section 7.1.2).
-	if err := unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, 255); err != nil {
+	if err := unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, ndHopLimit); err != nil {
 		return err
 	}
 	everyNode := netip.MustParseAddr("ff02::1").As16()
