@@ -96,6 +96,7 @@ type Cluster struct {
 		NDots     int              // of pods' resolv.conf
 		AllowFrom []netip.Prefix   // clients in addition to the node and pods
 	}
+	LANDNS            LANDNS
 	NodePortRange     PortRange
 	NodePortAddresses struct {
 		Primary bool // the node's underlay addresses

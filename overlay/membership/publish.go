@@ -235,6 +235,9 @@ func (p *publisher) head() record.Head {
 	if p.stopping && !p.self.announcement.NeedsDaemon {
 		h.Stopping = p.claims.clock.Last()
 	}
+	if own := p.self.announcement.DaemonAddresses; p.stopping && len(own) > 0 {
+		h.Unserved = record.ListUnserved(slices.Concat(h.Unserved, own))
+	}
 	return h
 }
 

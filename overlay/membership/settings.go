@@ -65,7 +65,9 @@ type Announcement struct {
 	// NeedsDaemon says that packets for the node's pods are lost while the daemon
 	// is stopped.
 	NeedsDaemon bool
-	Pods        []record.Pod
+	// DaemonAddresses are the load-balancer addresses that the daemon itself serves. It adds them to Unserved when it stops.
+	DaemonAddresses []netip.Prefix
+	Pods            []record.Pod
 	// FreshPods says that no pod with a document was up when the daemon started, as after a boot.
 	FreshPods bool
 }

@@ -46,6 +46,9 @@ func addressesOf(list []services.LoadBalancerAddress) []netip.Addr {
 	return out
 }
 
+// LoadBalancerGroup returns the name of the group with which this node announces an address.
+func LoadBalancerGroup(a netip.Addr) string { return "load balancer " + a.String() }
+
 // loadBalancers returns the objects that make this node answer for load-balancer
 // addresses. The kernel answers, not the daemon, so that nothing changes while the
 // daemon restarts or is stopped.
@@ -74,8 +77,13 @@ func (b *builder) loadBalancers() []*reconciler.Group {
 			b.reportOffLink(a)
 		}
 
+		place := b.cluster.Place
+		if !a.IsDNS() {
+			place = a.Services[0].Place
+		}
+
 		groups = append(groups, &reconciler.Group{
-			Name: "load balancer " + a.Address.String(), Origin: b.origin(a.Services[0].Place),
+			Name: LoadBalancerGroup(a.Address), Origin: b.origin(place),
 			Objects: []reconciler.Object{
 				object.Route{Destination: netip.PrefixFrom(a.Address, a.Address.BitLen()), Link: b.subnets[0].Bridge, Source: b.source(family)},
 				object.ProxyNeighbour{Address: a.Address, Link: link},
@@ -158,12 +166,15 @@ func (b *builder) reportBrokenPoolLinks() {
 // reportOffLink reports an announced address that is in no network of the host. It is only
 // a warning, because a router may send the pool to the underlay link.
 func (b *builder) reportOffLink(a services.LoadBalancerAddress) {
-	subject, link := "service "+a.Services[0].Meta.Name.String(), b.Host.Underlay.Link
+	subject := a.User()
+	if a.IsDNS() {
+		subject = "address " + a.Address.String()
+	}
 
 	b.report(record.Problem{
 		Code: "load-balancer-off-link", Subject: subject,
 		What: fmt.Sprintf("%s may be unreachable at %s: no link of this host has that network, so it is announced on %s",
-			subject, a.Address, link),
+			a.User(), a.Address, b.Host.Underlay.Link),
 		Remedy: "correct spec.loadBalancerCIDRs of the Cluster; with BGP, add the pool to spec.loadBalancerRoutedCIDRs; " +
 			"if the pool is routed to a link, run: ip route add POOL dev LINK metric 2000",
 	})

@@ -194,14 +194,15 @@ func (c *Compiler) Compile(in Input) Result {
 // inputs changed.
 func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	inputs := newSharedInputs(b, &c.services)
-	inputs.poolAddresses = slices.DeleteFunc(slices.Clone(inputs.poolAddresses), c.resolver.IsForeign)
+	inputs.poolAddresses = slices.DeleteFunc(slices.Concat(inputs.poolAddresses, b.cluster.LANDNS.Addresses), c.resolver.IsForeign)
 	if c.groups != nil && c.sharedInputs.equal(inputs) {
 		return nil
 	}
 	b.mesh = b.layOutMesh()
 	hostPorts, chains := b.hostPortGroups(c.services.uses)
 	forwards, chains := b.forwardGroups(chains)
-	groups := b.host()
+	lan, chains := b.lanGroup(inputs.poolAddresses, chains)
+	groups := append(b.host(), lan)
 	groups = append(groups, forwards...)
 	groups = append(groups, hostPorts...)
 	groups = append(groups, b.pods()...)

@@ -16,7 +16,7 @@ import (
 // TestGolden builds the zone for each file in testdata, from its documents and
 // its section "view". The section "zone" is the result as a zone file, with
 // comments for names without records. The section "questions" has lines NAME
-// TYPE, followed by "->" and the answer.
+// TYPE, followed by "->" and the answer. "lan-zone" and "lan-questions" are the same for spec.dns.lan.
 func TestGolden(t *testing.T) {
 	goldentest.Run(t, "testdata/*.txtar", func(_ *testing.T, c goldentest.Case) map[string]string {
 		zone := discovery.NewZone()
@@ -24,6 +24,11 @@ func TestGolden(t *testing.T) {
 		out := map[string]string{"zone": zone.Table().String()}
 		if questions, asked := c.Section("questions"); asked {
 			out["questions"] = answers(zone.Table(), questions)
+		}
+		if questions, asked := c.Section("lan-questions"); asked {
+			lan := discovery.NewLANZone()
+			lan.Update(inputOf(c))
+			out["lan-zone"], out["lan-questions"] = lan.Table().String(), answers(lan.Table(), questions)
 		}
 		return out
 	})

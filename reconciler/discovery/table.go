@@ -19,8 +19,9 @@ const maxNameLength = 254
 
 // Table is an immutable version of the zone. Any number of goroutines may read it.
 type Table struct {
-	domain string
-	serial uint32
+	domain     string
+	nameserver string // in the NS and SOA records
+	serial     uint32
 	// names are all names that exist, in lower case and with a final dot. A name
 	// without records exists because of names below it (RFC 8020).
 	names map[string][]entry
@@ -46,6 +47,7 @@ type entry struct {
 func newTable(in Input) *Table {
 	c := in.Cluster
 	t := &Table{domain: dns.CanonicalName(c.DNS.Domain), names: map[string][]entry{}, apex: map[string]bool{}}
+	t.nameserver = "ns.dns." + t.domain
 	t.apex[t.domain] = true
 	for _, p := range slices.Concat(c.ServiceCIDRs, in.View.PodRanges(c.PodCIDRs)) {
 		for _, name := range reverseZones(p) {
@@ -57,7 +59,7 @@ func newTable(in Input) *Table {
 	}
 	t.names["svc."+t.domain], t.names["pod."+t.domain] = nil, nil
 	t.add("dns-version."+t.domain, entry{rrType: dns.TypeTXT, target: Version})
-	t.addAddresses("ns.dns."+t.domain, c.DNS.Addresses...)
+	t.addAddresses(t.nameserver, c.DNS.Addresses...)
 	for _, s := range in.Services {
 		t.addService(s)
 	}
@@ -246,10 +248,10 @@ func (t *Table) record(owner string, e entry) dns.RR {
 	case dns.TypeSRV:
 		return &dns.SRV{Hdr: h, Weight: e.weight, Port: e.port, Target: e.target}
 	case dns.TypeNS:
-		return &dns.NS{Hdr: h, Ns: "ns.dns." + t.domain}
+		return &dns.NS{Hdr: h, Ns: t.nameserver}
 	case dns.TypeSOA:
 		return &dns.SOA{
-			Hdr: h, Ns: "ns.dns." + t.domain, Mbox: "hostmaster." + t.domain,
+			Hdr: h, Ns: t.nameserver, Mbox: "hostmaster." + t.domain,
 			Serial: t.serial, Refresh: 7200, Retry: 1800, Expire: 86400, Minttl: TTL,
 		}
 	}

@@ -40,6 +40,7 @@ type Input struct {
 type Zone struct {
 	table  atomic.Pointer[Table]
 	loaded chan struct{}
+	isLAN  bool // see NewLANZone
 
 	mu       sync.Mutex // held by Update
 	settings string     // settings of the Cluster that affect the table
@@ -62,23 +63,26 @@ func (z *Zone) Update(in Input) bool {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	c := in.Cluster
-	settings := fmt.Sprint(c.DNS.Domain, c.DNS.Addresses, c.ServiceCIDRs, in.View.PodRanges(c.PodCIDRs), in.Partial)
+	settings := fmt.Sprint(c.DNS.Domain, c.DNS.Addresses, c.ServiceCIDRs, in.View.PodRanges(c.PodCIDRs), in.Partial, c.LANDNS)
 
 	last := z.table.Load()
 	sameSettings := last != nil && settings == z.settings
 	changed := !sameSettings || !sameServices(in.Services, z.input.Services)
 
 	var next *Table
-	if changed {
-		next = newTable(in)
-	} else {
+	switch {
+	case !changed:
 		next = new(*last)
+	case z.isLAN:
+		next = newLANTable(in)
+	default:
+		next = newTable(in)
 	}
 	if sameSettings {
 		next.nodes = last.nodes
 	}
 
-	if changed = next.updatePods(in) || changed; changed {
+	if changed = !z.isLAN && next.updatePods(in) || changed; changed {
 		z.serial++
 		next.serial = z.serial
 		if z.table.Swap(next) == nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -22,6 +23,25 @@ func (t *Target) Apply(ctx context.Context, plan reconciler.Plan, desired reconc
 	t.desired = desired
 	defer t.saveContainerLinks()
 	return errors.Join(t.applyPlan(ctx, plan), t.pruneSysctls(desired), t.pruneFiles(desired))
+}
+
+// Delete deletes objects outside of a round, the last one first. Missing ones are no error.
+func (t *Target) Delete(ctx context.Context, objects []reconciler.Object) error {
+	if len(objects) == 0 {
+		return nil
+	}
+	if t.options.ReadOnly {
+		return errReadOnly
+	}
+
+	var plan reconciler.Plan
+	for _, o := range slices.Backward(objects) {
+		plan = append(plan, reconciler.Op{Verb: reconciler.Delete, Before: o})
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.applyPlan(ctx, plan)
 }
 
 // applyPlan applies a plan. It discards the observations of the namespaces that

@@ -19,12 +19,23 @@ type LoadBalancerAddress struct {
 	Address netip.Addr
 	// Node is "" if no node can announce the address: all are drained, failed, or cut off from its endpoints.
 	Node string
-	// Services use the address. They are in the order of the documents.
+	// Services use the address. They are in the order of the documents. An address of spec.dns.lan has none.
 	Services []*schema.Service
 	// Unreachable are the services that clients outside the cluster cannot reach:
 	// their externalTrafficPolicy is Local and they have endpoints, but none on
 	// Node.
 	Unreachable []*schema.Service
+}
+
+// IsDNS reports whether the address is that of the DNS server for the LAN.
+func (b LoadBalancerAddress) IsDNS() bool { return len(b.Services) == 0 }
+
+// User names the first user of the address for messages, such as "service default/web".
+func (b LoadBalancerAddress) User() string {
+	if b.IsDNS() {
+		return "the DNS server for the LAN"
+	}
+	return "service " + b.Services[0].Meta.Name.String()
 }
 
 // Equal reports whether b and o are equal.
@@ -49,6 +60,9 @@ func (b LoadBalancerAddress) Equal(o LoadBalancerAddress) bool {
 func (r *Resolver) loadBalancerAddresses(v view.View, sites []*poolSites) []LoadBalancerAddress {
 	nodes, faults := r.announcers(v), findFaults(v)
 	byAddress := map[netip.Addr]*LoadBalancerAddress{}
+	for _, a := range r.config.Cluster.LANDNS.Addresses {
+		byAddress[a] = &LoadBalancerAddress{Address: a}
+	}
 	for _, s := range r.config.Services {
 		for _, a := range s.PoolIPs {
 			if byAddress[a] == nil {

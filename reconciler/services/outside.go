@@ -47,7 +47,7 @@ type LocalPort struct {
 // Outside computes the result for the node v.Self, which has the addresses underlay.
 func (r *Resolver) Outside(v view.View, underlay []netip.Addr) Outside {
 	out := Outside{LocalPorts: r.localPorts(underlay)}
-	if r.outsideCount == 0 && len(r.forwardPorts) == 0 {
+	if r.outsideCount == 0 && len(r.forwardPorts) == 0 && len(r.config.Cluster.LANDNS.Addresses) == 0 {
 		return out
 	}
 	r.updateView(v, underlay)

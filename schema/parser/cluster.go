@@ -84,6 +84,7 @@ func (c *conversion) cluster(spec *syntax.Node) (*schema.Cluster, []addressUse) 
 	}
 	c.serviceRanges(out)
 	uses := c.addressUses(out)
+	c.lanDNS(spec.Get("dns").Get("lan"), out)
 	for i, kind := range spec.Texts("ignoreKinds") {
 		for _, known := range documentKinds {
 			if !known.canBeIgnored() && (kind == known.name || kind == known.name+"."+groupOf(known.apiVersion)) {

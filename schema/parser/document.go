@@ -74,7 +74,7 @@ type completed struct {
 // clusterKey formats the settings of a Cluster that complete reads.
 func clusterKey(c *schema.Cluster) string {
 	return fmt.Sprint(c.ServiceCIDRs, c.DNS.Addresses, c.DNS.Enabled, c.NodePortRange, c.Masquerade.Enabled, c.Gossip.Port,
-		c.PodCIDRs, c.ExternalIPCIDRs, c.LoadBalancerCIDRs, c.Overlay.Mesh)
+		c.PodCIDRs, c.ExternalIPCIDRs, c.LoadBalancerCIDRs, c.Overlay.Mesh, c.LANDNS.Addresses)
 }
 
 // complete applies the Cluster's settings. The result is kept until the file or

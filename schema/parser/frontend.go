@@ -166,6 +166,10 @@ func reservedFrontends(daemon map[frontend]string, specialPods []*document) map[
 // included as a whole, because no service gets one automatically.
 func daemonPorts(cluster *schema.Cluster, nodes roster) map[frontend]string {
 	out := daemonNodePorts(cluster)
+	for _, a := range cluster.LANDNS.Addresses {
+		out[wholeAddress(a)] = "the DNS server for the LAN"
+	}
+
 	for _, doc := range nodes {
 		node := doc.completed.node
 		for _, a := range append(slices.Clone(node.Addresses), node.Advertise.Addr()) {

@@ -182,6 +182,9 @@ func (s *serviceCompleter) checkExternal(at syntax.Pointer, a netip.Addr) {
 	if s.cluster.DNS.Enabled && slices.Contains(s.cluster.DNS.Addresses, a) && !anyContains(s.cluster.ServiceCIDRs, a) {
 		s.Refuse(at, "%s is the address of DNS", a)
 	}
+	if slices.Contains(s.cluster.LANDNS.Addresses, a) {
+		s.Refuse(at, "%s is the address of the DNS server for the LAN; choose another one here, or in the Cluster's dns.lan", a)
+	}
 	if !slices.Contains(s.service.Families, schema.FamilyOf(a)) {
 		s.Refuse(at, "%s is %s, but the service has no cluster IP of this family; see ipFamilies", a, schema.FamilyOf(a))
 	}

@@ -108,6 +108,18 @@ type DNS struct {
 	Enabled bool   `json:"enabled"`
 	Domain  string `json:"domain,omitempty"`
 	discovery.Stats
+	// LAN is the server of spec.dns.lan, which does not depend on Enabled.
+	LAN *LANDNS `json:"lan,omitempty"`
+}
+
+// LANDNS is the state of the node's DNS server for the LAN.
+type LANDNS struct {
+	Zone      string      `json:"zone"`
+	Names     int         `json:"names"`
+	Announced []Announced `json:"announced,omitempty"`
+	// Rcodes counts this node's responses by their code, and Refused the queries of clients that are not allowed.
+	Rcodes  map[string]uint64 `json:"rcodes"`
+	Refused uint64            `json:"refused"`
 }
 
 // Source is the state of the synced directory.

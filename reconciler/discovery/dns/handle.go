@@ -105,7 +105,7 @@ func (s *Server) reply(query *dns.Msg, r request) *dns.Msg {
 	}
 	s.count(func(c *discovery.Stats) { c.Replies[counted]++ })
 	r.basis.outcome = counted
-	m.RecursionAvailable, m.RecursionDesired, m.CheckingDisabled = true, query.RecursionDesired, query.CheckingDisabled
+	m.RecursionAvailable, m.RecursionDesired, m.CheckingDisabled = !settings.IsAuthoritative, query.RecursionDesired, query.CheckingDisabled
 	if opt != nil {
 		m.SetEdns0(ednsPayloadSize, opt.Do())
 	}

@@ -63,6 +63,8 @@ type Settings struct {
 	Upstreams    []netip.AddrPort
 	ResolvConf   string
 	ResolvedConf string
+	// IsAuthoritative says that the server has no upstreams, and refuses names outside of its zone.
+	IsAuthoritative bool
 	// Rate is the number of queries that a client may send per second; 0 means
 	// unlimited.
 	Rate int
@@ -140,7 +142,9 @@ func (s *Server) Run(ctx context.Context) {
 		s.listen()
 		s.ignoreFloods()
 		if settings := s.settings.Load(); len(settings.Addresses) > 0 {
-			s.updateUpstreams(settings) // after listen, so that loops are detected
+			if !settings.IsAuthoritative {
+				s.updateUpstreams(settings) // after listen, so that loops are detected
+			}
 			setKnown()
 		}
 		select {

@@ -73,7 +73,7 @@ func (s *Server) resolve(query *dns.Msg, from sender, r request) *dns.Msg {
 // starts with the aliases that led to the name.
 func (s *Server) resolveOutside(query *dns.Msg, q question, r request, aliases []dns.RR) *dns.Msg {
 	switch {
-	case !query.RecursionDesired:
+	case !query.RecursionDesired, s.settings.Load().IsAuthoritative:
 		return failure(dns.RcodeRefused)
 	case q.qtype == dns.TypeANY: // RFC 8482
 		return &dns.Msg{Answer: []dns.RR{discovery.AnyRecord(query.Question[0].Name)}}

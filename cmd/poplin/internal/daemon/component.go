@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/lan"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
@@ -48,6 +49,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.filters = &monitor.Filters{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.dockerRules = containers.NewLostRules(t.forward, o.RunDir, o.Log)
 	n.absences = &containers.Absences{Node: o.Node, Docker: n.docker}
+	n.lan = lan.NewServer(n.descriptors, o.DNSRate, o.Log)
 	n.gossip.answer = n.answerPeer
 	n.alerts = alerts.New(alerts.Options{RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, Members: n.gossip.snapshot, Log: o.Log})
 
@@ -67,7 +69,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 			Node: o.Node, StateDir: o.StateDir, ExecProbes: o.ExecProbes, Enter: n.engines.Enter, Kick: n.kick, Log: o.Log,
 		}),
 		unserved: &monitor.Unserved{
-			Filters: n.filters, LastRound: n.status.snapshot, Held: n.documents.HeldConfig, Kick: n.kick, Log: o.Log,
+			Filters: n.filters, LastRound: n.status.snapshot, Held: n.documents.HeldConfig, OfDNS: n.lan.Unserved, Kick: n.kick, Log: o.Log,
 		},
 		departure: &monitor.Departure{LastRound: n.status.snapshot, Kick: n.kick, Log: o.Log},
 	}
@@ -186,6 +188,7 @@ func (n *node) newComponents() []contract.Component {
 		{Run: n.live.unserved.Run, Problems: n.live.unserved.Problems},
 		{Problems: n.live.departure.Problems},
 		{Run: resolver.Run, Prepare: resolver.Prepare, Finish: resolver.Finish, Problems: resolver.Problems, Describe: resolver.Describe},
+		n.lan.Component(), // it adds to the resolver's status
 		{Run: readiness.Run, Problems: readiness.Problems, Costly: true},
 	}
 	cluster := []contract.Component{

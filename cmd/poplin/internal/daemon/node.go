@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/lan"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -36,6 +37,7 @@ type node struct {
 	absences    *containers.Absences
 	subjects    connectedParts
 	resolver    *resolver
+	lan         *lan.Server
 	alerts      *alerts.Alerts
 	revocations *revocation.Enforcer
 	components  []contract.Component
@@ -86,6 +88,7 @@ func openNode(p *process) (*node, error) {
 // run runs the rounds and the components until ctx ends.
 func (n *node) run(ctx context.Context) error {
 	defer n.gossip.Close()
+	defer n.withdrawDNS(context.WithoutCancel(ctx))
 
 	tasks := []task{n.runRounds}
 	for _, c := range n.components {
@@ -94,6 +97,14 @@ func (n *node) run(ctx context.Context) error {
 		}
 	}
 	return runAll(ctx, tasks...)
+}
+
+// withdrawDNS ends the announcements for the DNS server for the LAN, after the last round. Unlike the addresses
+// of Services, its own do not work without the daemon, and other nodes take them over.
+func (n *node) withdrawDNS(ctx context.Context) {
+	if err := n.targets.linux.Delete(ctx, lan.Announcements(n.status.snapshot())); err != nil {
+		n.o.Log.Warn("the host still answers for the address of the DNS server for the LAN", "error", err)
+	}
 }
 
 // applyOnce runs two rounds. The second adds the endpoints of pods that the first one created.

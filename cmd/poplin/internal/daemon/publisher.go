@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/lan"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/overlay/membership"
@@ -76,6 +77,7 @@ func (p *publisher) publish(in round.Inputs, result round.Result) {
 	}
 
 	a.FreshPods = *p.freshPods
+	a.DaemonAddresses = lan.Addresses(in)
 	a.NextKey = in.NextKey
 	a.Fault = in.Fault
 	a.Forwards = p.forwards

@@ -61,6 +61,12 @@ func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 		return before.DNS.Enabled
 	case "dns.allowFrom":
 		return before.DNS.Enabled && !changes.Covers(after.DNS.AllowFrom, before.DNS.AllowFrom)
+	case "dns.lan.zone":
+		return before.LANDNS.Zone != ""
+	case "dns.lan.addresses":
+		return len(lists.Without(before.LANDNS.Addresses, after.LANDNS.Addresses)) > 0
+	case "dns.lan.allowFrom":
+		return !changes.Covers(after.LANDNS.AllowFrom, before.LANDNS.AllowFrom)
 	case "masquerade.enabled":
 		return !after.Masquerade.Enabled
 	case "nodePortAddresses":
@@ -168,7 +174,7 @@ func overlaySettings(o schema.Overlay) []setting {
 }
 
 func dnsSettings(c *schema.Cluster) []setting {
-	d := c.DNS
+	d, lan := c.DNS, c.LANDNS
 
 	return []setting{
 		{"dns.enabled", fmt.Sprint(d.Enabled), topology, consequence.Either(d.Enabled,
@@ -183,6 +189,13 @@ func dnsSettings(c *schema.Cluster) []setting {
 		{"dns.ndots", fmt.Sprint(d.NDots), other, "pods look up names with fewer dots in the search domains first"},
 		{"dns.allowFrom", consequence.ListText(d.AllowFrom), topology, consequence.Either(len(d.AllowFrom) > 0,
 			"besides pods and the node, only these clients may use the DNS server", "only pods and the node may use the DNS server")},
+		{"dns.lan.zone", cmp.Or(lan.Zone, "none"), topology, consequence.Either(lan.Zone != "",
+			"load balancers have the names SERVICE.NAMESPACE."+lan.Zone+" for resolvers that forward this zone",
+			"the names of load balancers no longer resolve on the LAN")},
+		{"dns.lan.addresses", consequence.ListText(lan.Addresses), topology, consequence.Either(lan.Zone != "",
+			"the LAN's resolver must forward the zone to these addresses", "no node answers the LAN's resolver")},
+		{"dns.lan.allowFrom", consequence.ListText(lan.AllowFrom), topology, consequence.Either(lan.Zone != "",
+			"besides pods and the node, only these clients may ask for the zone", "nobody may ask for the zone")},
 	}
 }
 

@@ -22,6 +22,7 @@ func writeDNS(t io.Writer, s api.Status, _ time.Time) {
 		return
 	case !d.Enabled:
 		fmt.Fprintln(t, "DNS is disabled: spec.dns.enabled of the Cluster is false")
+		writeLANDNS(t, d.LAN)
 		return
 	}
 	row := func(title, format string, args ...any) { display.Printf(t, title+":\t"+format+"\n", args...) }
@@ -48,6 +49,7 @@ func writeDNS(t io.Writer, s api.Status, _ time.Time) {
 	if d.Limits.Rate > 0 {
 		row("Rate limit", "%d queries per second per client", d.Limits.Rate)
 	}
+	writeLANDNS(t, d.LAN)
 	// The empty line makes tabwriter align the upstreams as a separate table.
 	fmt.Fprintln(t, "\nUPSTREAM\tSTATE\tQUERIES\tFAILURES\tLATENCY")
 	for _, u := range d.Upstreams {
@@ -63,6 +65,19 @@ func writeDNS(t io.Writer, s api.Status, _ time.Time) {
 		}
 		display.Printf(t, "  %d. %s\n", i+1, p)
 	}
+}
+
+// writeLANDNS prints the state of the server for the LAN, which may be nil.
+func writeLANDNS(t io.Writer, lan *api.LANDNS) {
+	if lan == nil {
+		return
+	}
+
+	display.Printf(t, "LAN zone:\t%s (%s)\n", lan.Zone, schema.Plural(lan.Names, "name"))
+	for _, a := range lan.Announced {
+		display.Printf(t, "LAN address:\t%s, announced by %s\n", a.Address, cmp.Or(a.Node, "no node"))
+	}
+	display.Printf(t, "LAN responses:\t%s; %d to clients outside of allowFrom\n", countsText(lan.Rcodes), lan.Refused)
 }
 
 // countsText lists the counts that are not 0, the largest first.

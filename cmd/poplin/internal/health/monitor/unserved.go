@@ -29,6 +29,8 @@ type Unserved struct {
 	LastRound func() round.Snapshot
 	// Held returns the documents that are held back, or nil.
 	Held func() *schema.Config
+	// OfDNS returns the addresses of the DNS server for the LAN, if that cannot answer.
+	OfDNS func(round.Snapshot) []netip.Prefix
 	// Kick requests a round.
 	Kick func()
 	Log  *slog.Logger
@@ -59,7 +61,7 @@ func (u *Unserved) update() {
 		return
 	}
 
-	found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.Held()), u.bgp.unserved(snap))
+	found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.Held()), u.bgp.unserved(snap), u.OfDNS(snap))
 
 	usage, _ := linux.ReadConntrackUsage() // a table that cannot be read counts as empty
 	isFull, isRefusing := u.conntrack.update(usage, conntrackRefuses, time.Now())
@@ -126,6 +128,12 @@ func (u *Unserved) behindFirewall(snap round.Snapshot) []netip.Prefix {
 			if p.ServesLoadBalancers() {
 				out = append(out, netip.PrefixFrom(schema.FamilyOf(p.Source).Wildcard(), 0))
 			}
+
+			for _, a := range snap.Inputs.Revision.Config.Cluster.LANDNS.Addresses {
+				if p.ServesLANDNS() && a.Is4() == p.Source.Is4() {
+					out = append(out, netip.PrefixFrom(a, a.BitLen()))
+				}
+			}
 		}
 	}
 	return out
@@ -161,12 +169,15 @@ func onlyInHeld(snap round.Snapshot, held *schema.Config) []netip.Prefix {
 		known[a.Address] = true
 	}
 
-	var out []netip.Prefix
+	addresses := slices.Clone(held.Cluster.LANDNS.Addresses)
 	for _, s := range held.Services {
-		for _, a := range s.PoolIPs {
-			if !known[a] {
-				out = append(out, netip.PrefixFrom(a, a.BitLen()))
-			}
+		addresses = append(addresses, s.PoolIPs...)
+	}
+
+	var out []netip.Prefix
+	for _, a := range addresses {
+		if !known[a] {
+			out = append(out, netip.PrefixFrom(a, a.BitLen()))
 		}
 	}
 	return out

@@ -26,6 +26,12 @@ func (c *checker) checkFrontends() {
 	}
 	nodePortAddresses := c.nodePortAddresses()
 
+	for _, a := range c.cluster.LANDNS.Addresses {
+		for _, n := range needed[a] {
+			c.checkLANAddress(n)
+		}
+	}
+
 	for _, s := range c.config.Services {
 		for _, addresses := range [][]netip.Addr{s.ClusterIPs, s.LoadBalancerIPs, s.ExternalIPs} {
 			for _, a := range addresses {
@@ -82,6 +88,20 @@ func (c *checker) checkAddress(s *schema.Service, n network) {
 		Code: "address-taken", Subject: "service " + s.Meta.Name.String(), Critical: taken.port == 0,
 		What:   fmt.Sprintf("service %s takes the packets for %s", s.Meta.Name, n),
 		Remedy: "give it another address in " + s.Place.String(),
+	}})
+}
+
+// checkLANAddress judges the DNS server for the LAN on an address that the host needs. It cannot be the host's
+// nameserver either, because it answers only for its zone.
+func (c *checker) checkLANAddress(n network) {
+	if c.isOfOtherSite(n.prefix.Addr()) {
+		return
+	}
+
+	c.add(Finding{takes: resource{addresses: n.prefix}, Problem: record.Problem{
+		Code: "address-taken", Subject: "address " + n.prefix.Addr().String(), Critical: true,
+		What:   fmt.Sprintf("the DNS server for the LAN takes the packets for %s", n),
+		Remedy: "choose other spec.dns.lan.addresses in the Cluster",
 	}})
 }
 

@@ -110,6 +110,14 @@ var situations = map[string]struct {
 	},
 	"DNS elsewhere": {cluster: "dns: {addresses: [203.0.113.9]}"},
 
+	"LAN's DNS on the gateway": {
+		cluster: "dns: {lan: {zone: lb.test, addresses: [192.0.2.254], allowFrom: [192.0.2.0/24]}}", want: "address-taken critical held",
+	},
+	"LAN's DNS on the resolver": {
+		cluster: "dns: {lan: {zone: lb.test, addresses: [192.0.2.253], allowFrom: [192.0.2.0/24]}}", want: "address-taken critical held",
+	},
+	"LAN's DNS elsewhere": {cluster: "dns: {lan: {zone: lb.test, addresses: [192.0.2.251], allowFrom: [192.0.2.0/24]}}"},
+
 	"pool has gateway": {
 		service: "type: LoadBalancer, loadBalancerIP: 192.0.2.254, ports: [{port: 80}]", want: "address-taken critical held",
 	},

@@ -107,6 +107,9 @@ func (c *checker) takers(to netip.AddrPort) []taker {
 	if c.cluster.DNS.Enabled && slices.Contains(c.cluster.DNS.Addresses, a) {
 		out = append(out, taker{whole, "the cluster's DNS", "choose other spec.dns.addresses in the Cluster"})
 	}
+	if slices.Contains(c.cluster.LANDNS.Addresses, a) && !c.isOfOtherSite(a) {
+		out = append(out, taker{whole, "the DNS server for the LAN", "choose other spec.dns.lan.addresses in the Cluster"})
+	}
 
 	port := resource{addresses: single(a), port: to.Port()}
 	hasNodePorts := c.nodes[a] != "" || slices.Contains(c.nodePortAddresses(), a)

@@ -12,10 +12,14 @@ func TestProtectedServers(t *testing.T) {
 	before := config(t, "podCIDRs: [172.30.0.0/16], serviceCIDRs: [172.31.0.0/16]", "", "")
 
 	for name, c := range map[string]struct{ server, cluster, service, taker string }{
-		"elsewhere":        {server: "203.0.113.9:22"},
-		"pod range":        {server: "10.244.9.9:22", taker: "the pod range"},
-		"service range":    {server: "10.96.9.9:22", taker: "the service range"},
-		"DNS":              {server: "203.0.113.9:22", cluster: "dns: {addresses: [203.0.113.9]}", taker: "the cluster's DNS"},
+		"elsewhere":     {server: "203.0.113.9:22"},
+		"pod range":     {server: "10.244.9.9:22", taker: "the pod range"},
+		"service range": {server: "10.96.9.9:22", taker: "the service range"},
+		"DNS":           {server: "203.0.113.9:22", cluster: "dns: {addresses: [203.0.113.9]}", taker: "the cluster's DNS"},
+		"DNS for the LAN": {
+			server: "192.0.2.251:22", taker: "the DNS server for the LAN",
+			cluster: "dns: {lan: {zone: lb.test, addresses: [192.0.2.251], allowFrom: [192.0.2.0/24]}}",
+		},
 		"DNS that is off":  {server: "203.0.113.9:22", cluster: "dns: {enabled: false, addresses: [203.0.113.9]}"},
 		"pool":             {server: "192.0.2.250:22", service: balancer + ", ports: [{port: 80}]", taker: "service"},
 		"external IP":      {server: "192.0.2.9:443", service: "externalIPs: [192.0.2.9], ports: [{port: 443}]", taker: "service"},

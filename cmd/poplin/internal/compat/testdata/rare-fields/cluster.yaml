@@ -9,6 +9,7 @@ spec:
   loadBalancerCIDRs: [203.0.113.0/28, 192.0.2.240/29]
   loadBalancerZones: [{range: 192.0.2.240/29, zones: [home]}]
   loadBalancerRoutedCIDRs: [203.0.113.0/28]
+  dns: {lan: {zone: lb.home.arpa, addresses: [192.0.2.247], allowFrom: [192.0.2.9/32]}}
   metrics: {port: 8287, allowFrom: [192.0.2.9/32]}
   overlay: {backend: wireguard, mesh: true}
   guardedLinks: uplinks

@@ -11,6 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -162,7 +163,7 @@ const purposePings = "pings of other nodes"
 // IsOptional reports whether a host may drop such packets on purpose. That is a warning, and holds no revision back.
 func IsOptional(p RequiredPacket) bool {
 	isTest := p.Purpose == purposePings && !schema.MeshRange().Contains(p.Source)
-	return isTest || p.Purpose == purposeEgress || p.Purpose == purposeSecondFamily
+	return isTest || p.Purpose == purposeEgress || p.Purpose == purposeSecondFamily || p.ServesLANDNS()
 }
 
 func wireGuardPacket(snap round.Snapshot, own netip.Addr) ruleset.Packet {
@@ -193,6 +194,7 @@ const (
 	purposeNodePorts     = "connections to node ports"
 	purposeHostPorts     = "connections from host ports to pods"
 	purposeLoadBalancers = "connections to load balancers"
+	purposeLANDNS        = "DNS queries of the LAN"
 	purposeEgress        = "connections of pods to other networks"
 )
 
@@ -227,13 +229,34 @@ func outsidePackets(snap round.Snapshot) []RequiredPacket {
 		}
 
 		balancers := result.Outside.LoadBalancerAddresses
-		if i := slices.IndexFunc(balancers, func(b services.LoadBalancerAddress) bool { return schema.FamilyOf(b.Address) == family }); i >= 0 {
+		isOfService := func(b services.LoadBalancerAddress) bool { return schema.FamilyOf(b.Address) == family && !b.IsDNS() }
+		if i := slices.IndexFunc(balancers, isOfService); i >= 0 {
 			link, _ := result.Host.LinkTo(balancers[i].Address)
 			addClients(purposeLoadBalancers, link)
 		}
 
+		out = append(out, lanDNSPackets(snap, outside)...)
+
 		egress := ruleset.Packet{Protocol: schema.TCP, Source: pod, Destination: netip.AddrPortFrom(outside, 0), AnyDestination: true}
 		out = append(out, RequiredPacket{egress, purposeEgress})
+	}
+	return out
+}
+
+// lanDNSPackets returns the queries of a client to the DNS server for the LAN, as they are after translation.
+func lanDNSPackets(snap round.Snapshot, client netip.Addr) []RequiredPacket {
+	var out []RequiredPacket
+	for _, a := range snap.Inputs.Revision.Config.Cluster.LANDNS.Addresses {
+		listener, ok := compile.LANListener(snap.Result.Subnets, a)
+		if !ok || a.Is4() != client.Is4() {
+			continue
+		}
+
+		link, _ := snap.Result.Host.LinkTo(a)
+		for _, protocol := range []schema.Protocol{schema.UDP, schema.TCP} {
+			p := ruleset.Packet{Protocol: protocol, Source: client, Destination: listener, Link: link, AnySource: true}
+			out = append(out, RequiredPacket{p, purposeLANDNS})
+		}
 	}
 	return out
 }
@@ -284,6 +307,9 @@ func (p RequiredPacket) ServesLoadBalancers() bool {
 	return p.ConnectsPods() || p.Purpose == purposeLoadBalancers
 }
 
+// ServesLANDNS reports whether the DNS server for the LAN needs such packets.
+func (p RequiredPacket) ServesLANDNS() bool { return p.Purpose == purposeLANDNS }
+
 // Problem reports what the chain drops, with commands to accept it.
 func (d DroppingChain) Problem(podRanges []netip.Prefix) record.Problem {
 	var what []string
@@ -291,7 +317,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) record.Problem {
 	critical := false
 	for _, n := range d.Packets {
 		critical = critical || !IsOptional(n)
-		if n.isOutside() && d.DropsPodTraffic() {
+		if n.isOutside() && !n.ServesLANDNS() && d.DropsPodTraffic() {
 			continue // it has the same cause and remedy
 		}
 

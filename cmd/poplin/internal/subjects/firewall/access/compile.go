@@ -194,13 +194,20 @@ func (b *builder) addCluster(c *schema.Config) {
 		b.open(Grant{Reason: "WireGuard", Place: cluster.Place, Kind: Cluster, Everybody: true}, schema.UDP, port)
 	}
 
+	isGateway := func(a netip.Addr) bool { return view.Owns(cluster.PodCIDRs, a) }
 	if cluster.DNS.Enabled { // another program may have the port on other addresses
-		isGateway := func(a netip.Addr) bool { return view.Owns(cluster.PodCIDRs, a) }
-
 		dns := grant("the cluster's DNS", cluster.DNS.AllowFrom)
 		dns.To = slices.Concat(cluster.DNS.Addresses, lists.Filter(b.host.Addresses, isGateway))
 		b.open(dns, schema.TCP, dnsPort)
 		b.open(dns, schema.UDP, dnsPort)
+	}
+	// Translated queries pass without a grant. This one tells `status ports` whom the server answers. Its list of addresses
+	// is never empty, which would stand for all.
+	if lan := cluster.LANDNS; lan.Zone != "" {
+		dns := grant("the DNS server for the LAN", lan.AllowFrom)
+		dns.To = slices.Concat(lan.Addresses, lists.Filter(b.host.Addresses, isGateway))
+		b.open(dns, schema.TCP, schema.LANDNSPort)
+		b.open(dns, schema.UDP, schema.LANDNSPort)
 	}
 	b.open(grant("the metrics", cluster.Metrics.AllowFrom), schema.TCP, cluster.Metrics.Port)
 }
