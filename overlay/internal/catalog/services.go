@@ -36,6 +36,12 @@ var serviceProblems = []Problem{
 		Remedy:  "Remove `spec.drain` from a Node, or check the nodes with `poplin status peers`.",
 	},
 	{
+		Code: "address-conflict", Level: Serious,
+		Meaning: "[Another machine](guides/lan-names.md#if-another-machine-has-an-address) has a load-balancer address, and gets " +
+			"some of its clients.",
+		Remedy: "Remove the address from the machine with the MAC address in the message, or give the Service another one.",
+	},
+	{
 		Code: "load-balancer-off-link", Level: Warning,
 		Meaning: "No link has the network of a load-balancer address, and the Cluster does not list it as [routed](guides/bgp.md).",
 		Remedy: "Correct `spec.loadBalancerCIDRs` of the Cluster. With BGP, add the pool to `spec.loadBalancerRoutedCIDRs`. If the " +

@@ -26,8 +26,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/announce"
-	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -158,7 +156,7 @@ func (n *node) newComponents() []contract.Component {
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
 	twins := &mesh.Twins{Solicit: hostfacts.SolicitNeighbour, LastRound: n.status.snapshot}
 
-	outside := &externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)}
+	outside := newExternalAccess(o.Log)
 	resolver := newResolver(o, n.descriptors)
 	resolver.server.SetIdentifier(n.docker)
 	n.resolver, resolver.kick = resolver, n.kick

@@ -3,10 +3,12 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/health/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
@@ -15,26 +17,35 @@ import (
 	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // externalAccess does what the kernel cannot do for clients that are not pods. It
-// announces this node's load-balancer addresses to neighbours, and manages the
-// sockets on which the daemon itself listens.
+// announces this node's load-balancer addresses to neighbours, finds other machines
+// that have them, and manages the sockets on which the daemon itself listens.
 type externalAccess struct {
 	announcer        *announce.Announcer
+	detector         *announce.Detector
 	listeners        *listen.Listeners
 	neighbourChanges int // number of rounds that added or changed proxy neighbour entries
+}
+
+func newExternalAccess(log *slog.Logger) *externalAccess {
+	announcer := announce.New(announce.Options{Log: log})
+	detector := announce.NewDetector(announce.DetectorOptions{Ask: announce.Ask, Ended: announcer.Repeat, Log: log})
+
+	return &externalAccess{announcer: announcer, detector: detector, listeners: listen.New(log)}
 }
 
 // Run implements contract.Component.Run.
 func (e *externalAccess) Run(ctx context.Context) error {
 	watchLinks := func(ctx context.Context) error { return linux.WatchLinkMoves(ctx, e.announcer.Repeat) }
-	return runAll(ctx, e.announcer.Run, e.announcer.AnswerProbes, watchLinks, e.listeners.Run)
+	return runAll(ctx, e.announcer.Run, e.announcer.AnswerProbes, e.detector.Run, watchLinks, e.listeners.Run)
 }
 
 // Problems implements contract.Component.Problems.
-func (e *externalAccess) Problems(round.Snapshot) []record.Problem {
-	return closedSocketProblems(e.listeners.Problems())
+func (e *externalAccess) Problems(snap round.Snapshot) []record.Problem {
+	return append(closedSocketProblems(e.listeners.Problems()), monitor.ConflictProblems(snap, e.detector.Conflicts())...)
 }
 
 // Finish implements contract.Component.Finish. It announces and listens as the result of a round says.
@@ -46,7 +57,18 @@ func (e *externalAccess) Finish(snap round.Snapshot) {
 			break
 		}
 	}
-	e.announcer.SetAddresses(addressesToAnnounce(in, result, e.neighbourChanges))
+
+	cluster := in.Revision.Config.Cluster
+	set := addressesToAnnounce(in, result, e.neighbourChanges)
+	set.Cluster = cluster.Meta.Name.Name
+	e.announcer.SetAddresses(set)
+
+	// Routers do not ask the link for a routed address, so its other owners there take nothing.
+	set.Addresses = lists.Filter(set.Addresses, func(a netip.Addr) bool {
+		return !slices.ContainsFunc(cluster.LoadBalancerRoutedCIDRs, func(r schema.AddrRange) bool { return r.Contains(a) })
+	})
+	e.detector.SetAddresses(set)
+
 	e.listeners.SetSockets(daemonSockets(in, result, r))
 }
 
