@@ -31,7 +31,7 @@ func TestSharedInputsCompareEveryField(t *testing.T) {
 	}
 	checkAllCompared(t, sameSelf, "Name", "Pods", "Pools") // Host has the name, too
 	checkAllCompared(t, func(a, b view.Conditions) bool { return sameSelf(view.Self{Conditions: a}, view.Self{Conditions: b}) },
-		"Broken", "Unserved", "Leaving", "Routers")
+		"Broken", "Unserved", "Leaving", "Routers", "FailedEndpoints") // only services read them
 }
 
 // checkAllCompared fails for each field that equal ignores and except does not name.

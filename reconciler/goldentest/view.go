@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Self is the node whose view the tests use.
@@ -19,9 +20,17 @@ func SelfAddress() netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, 1}) }
 //
 //	pod node-2 default/web-2 10.244.2.2     # may be followed by not-ready, or by lost if the node does not own the subnet
 //	node node-2 192.0.2.2                   # underlay address; then any of failed, broken, paused, leaving, host-pods, a Fault
+//	probe default/db 192.0.2.80 timeout     # an endpoint of a slice that fails its probe, and why; in sorted order
 func readView(v *view.View, text string) {
 	for line := range strings.Lines(text) {
 		words := strings.Fields(line)
+		if words[0] == "probe" {
+			namespace, name, _ := strings.Cut(words[1], "/")
+			v.Self.FailedEndpoints = append(v.Self.FailedEndpoints, view.FailedEndpoint{
+				Slice: schema.Name{Namespace: namespace, Name: name}, Address: netip.MustParseAddr(words[2]), Reason: words[3],
+			})
+			continue
+		}
 		if words[0] == "node" {
 			node := peer(v, words[1])
 			for _, word := range words[2:] {

@@ -25,6 +25,7 @@ type candidate struct {
 
 	device   netip.AddrPort // set if target is a Forward
 	unusable string         // why a device has no Forward
+	failure  string         // why an endpoint of a slice fails its probe
 
 	// The document: a pod, or an endpoint of a slice.
 	pod      *schema.Pod
@@ -257,6 +258,9 @@ func (r *Resolver) sliceCandidates(service *schema.Service, s *schema.EndpointSl
 			slice: s, hostname: e.Hostname,
 		}
 
+		if c.failure = probeFailure(r.failed, s, e); c.failure != "" {
+			c.ready, c.serving = false, false
+		}
 		if isDevice(r.config, s, e) && !c.local && !service.Headless {
 			c = r.throughNode(c, port.Protocol)
 		}

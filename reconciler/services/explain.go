@@ -311,7 +311,7 @@ func (x *explainer) addSlices(e *Explanation, all, local slotCounts) {
 				if x.precedence(c) == best[out.To] {
 					out.Slots, out.LocalSlots = all.take(out.To), local.take(out.To)
 				}
-				out.Reason = x.reason(c, out, "terminating", func() string { return "not ready, according to the EndpointSlice" })
+				out.Reason = x.reason(c, out, "terminating", c.sliceReason)
 				if c.device.IsValid() {
 					out.Reason += fmt.Sprintf("; leads to %s through %s", c.device, c.node)
 				}

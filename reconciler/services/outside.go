@@ -55,7 +55,7 @@ func (r *Resolver) Outside(v view.View, underlay []netip.Addr) Outside {
 	out.ForwardSources = r.forwardSources(v)
 
 	sites := r.findPoolSites(v)
-	out.LoadBalancerAddresses = r.loadBalancerAddresses(v, sites)
+	out.LoadBalancerAddresses = r.withoutProbes().loadBalancerAddresses(v, sites)
 	out.Problems = r.reportAmbiguousSites(out.LoadBalancerAddresses, sites)
 
 	for _, s := range r.config.Services {

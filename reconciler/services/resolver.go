@@ -28,6 +28,7 @@ type Resolver struct {
 	outsideCount    int // number of services for which hasOutside is true
 	forwardPorts    map[devicePort]forwardPort
 	foreign         []schema.AddrRange // see updateForeign
+	failed          []view.FailedEndpoint
 
 	results         []*Service
 	resultDocuments []*schema.Service    // the documents that results was made from
@@ -238,6 +239,7 @@ func (r *Resolver) updateView(v view.View, underlay []netip.Addr) {
 		r.live.self, r.allDirty = v.Self.Name, true
 	}
 	r.updateForeign(v)
+	r.updateFailed(v.Self.FailedEndpoints)
 	inView := make(map[string]bool, len(v.Peers)+1)
 	update := func(name string, p record.Peer) {
 		inView[name] = true

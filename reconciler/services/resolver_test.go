@@ -34,6 +34,9 @@ func TestResolver(t *testing.T) {
 		}
 		for i := range 4 {
 			w.setService(t, fmt.Sprintf("service-%d", i))
+			if i%2 == 0 {
+				w.setSlice(t, fmt.Sprintf("service-%d", i))
+			}
 		}
 		w.view = randomView(t, w.config.Pods)
 		first := w.config
@@ -57,7 +60,7 @@ func TestResolver(t *testing.T) {
 func (w *world) step(t *rapid.T) {
 	pod := fmt.Sprintf("pod-%02d", rapid.IntRange(0, 85).Draw(t, "which pod"))
 	service := fmt.Sprintf("service-%d", rapid.IntRange(0, 5).Draw(t, "which service"))
-	switch rapid.IntRange(0, 7).Draw(t, "step") {
+	switch rapid.IntRange(0, 8).Draw(t, "step") {
 	case 0:
 		w.setPod(t, pod)
 	case 1:
@@ -74,6 +77,21 @@ func (w *world) step(t *rapid.T) {
 		w.setNode(t, rapid.SampledFrom(worldNodes).Draw(t, "which node"))
 	case 7:
 		w.view = randomView(t, w.config.Pods)
+	case 8:
+		w.failEndpoints(t)
+	}
+}
+
+// failEndpoints draws new results of the probes.
+func (w *world) failEndpoints(t *rapid.T) {
+	w.view.Self.FailedEndpoints = nil
+	for _, s := range w.config.Slices {
+		for _, e := range s.Endpoints {
+			if rapid.Bool().Draw(t, "fails") {
+				failed := view.FailedEndpoint{Slice: s.Meta.Name, Address: e.Address, Reason: "timeout"}
+				w.view.Self.FailedEndpoints = append(w.view.Self.FailedEndpoints, failed)
+			}
+		}
 	}
 }
 
@@ -120,6 +138,7 @@ func (w *world) setService(t *rapid.T, name string) {
 func (w *world) setSlice(t *rapid.T, service string) {
 	s := &schema.EndpointSlice{Service: service, Family: schema.IPv4, Weight: 1, Ports: []schema.SlicePort{{Port: 8080, Protocol: schema.TCP}}}
 	s.Meta.Name = schema.Name{Namespace: "default", Name: service + rapid.SampledFrom([]string{"-1", "-2"}).Draw(t, "slice")}
+	s.Probe = rapid.SampledFrom([]*schema.Probe{{}, nil}).Draw(t, "probe")
 	for i := range rapid.IntRange(0, 3).Draw(t, "endpoints") {
 		s.Endpoints = append(s.Endpoints, schema.SliceEndpoint{
 			Address: netip.AddrFrom4([4]byte{172, 16, 0, byte(i)}), Ready: rapid.Bool().Draw(t, "ready"), Serving: true,
