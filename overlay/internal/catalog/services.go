@@ -9,6 +9,12 @@ var serviceProblems = []Problem{
 			"endpoint is not used.",
 	},
 	{
+		Code: "endpoint-failed", Level: Serious, Causes: []string{"node-unlisted", "underlay-down"},
+		Meaning: "An endpoint of an EndpointSlice fails its [probe](guides/outside-servers.md) on this node.",
+		Remedy: "Start or repair the server. If only some nodes report it, check their route and the server's firewall. If the " +
+			"server works, correct the `readinessProbe`.",
+	},
+	{
 		Code: "policy-client-hidden", Level: Warning,
 		Meaning: "An `ipBlock` tests the clients of a Service that " +
 			"[replaces their addresses](reference/policies.md#node-ports-and-load-balancers).",

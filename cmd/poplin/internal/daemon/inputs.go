@@ -195,10 +195,12 @@ func (c liveCluster) refresh(snap *round.Snapshot) {
 type savedCluster struct {
 	stateDir string
 	members  peerlist.Snapshot
+	subjects parts
 }
 
 func (c savedCluster) addPeers(in *round.Inputs) { in.Members = c.members }
 
 func (c savedCluster) addHealth(in *inputs) {
 	in.Health = containers.LastHealth(c.stateDir, in.Revision.Config.PodsOn(in.Node), in.namespaces)
+	c.subjects.addSavedInputs(&in.Inputs)
 }

@@ -86,10 +86,12 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (*s
 	process := contract.Process{
 		Node: o.Node, StateDir: o.StateDir, RunDir: o.RunDir, ConfigDir: o.ConfigDir, Spool: saved.spool, Log: o.Log,
 	}
-	openParts(process).addFacts(ctx, &facts, s.parsed.Config, contract.ForPlan)
+	opened := openParts(process)
+	opened.addFacts(ctx, &facts, s.parsed.Config, contract.ForPlan)
 
 	host := thisHost{o, t, newEngines(o, saved, t, containers.ListDocker(ctx, current.Config.Cluster, o.Log))}
-	return s, s.gather(ctx, gatherer{saved: saved, machine: host, cluster: savedCluster{o.StateDir, members}, noDaemon: true}, &facts)
+	last := savedCluster{o.StateDir, members, opened}
+	return s, s.gather(ctx, gatherer{saved: saved, machine: host, cluster: last, noDaemon: true}, &facts)
 }
 
 // restoreDocuments returns a node with the revision and the history that a starting daemon has.

@@ -143,7 +143,7 @@ func (n *node) serveSavedNames(ctx context.Context, r runner.Allowed, observed r
 		return err
 	}
 
-	g := gatherer{saved: n.saved, machine: isolatedHost{n.o.Node, n.engines}, cluster: savedCluster{n.o.StateDir, members}}
+	g := gatherer{saved: n.saved, machine: isolatedHost{n.o.Node, n.engines}, cluster: savedCluster{n.o.StateDir, members, n.parts}}
 	read, err := g.read(ctx, r, observed)
 	if err != nil {
 		return err

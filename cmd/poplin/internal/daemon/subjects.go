@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/probes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/overlay/membership"
@@ -27,6 +28,7 @@ import (
 var subjectList = []contract.Subject{
 	policies.Subject,
 	firewall.Subject,
+	probes.Subject,
 	projects.Subject,
 	web.Subject,
 }
@@ -70,6 +72,14 @@ func (all parts) addFacts(ctx context.Context, facts *hostfit.Facts, c *schema.C
 	for _, p := range all {
 		if p.AddFacts != nil {
 			p.AddFacts(ctx, facts, c, purpose)
+		}
+	}
+}
+
+func (all parts) addSavedInputs(in *round.Inputs) {
+	for _, p := range all {
+		if p.AddSavedInputs != nil {
+			p.AddSavedInputs(in)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/services"
 )
 
 // ownPools returns record.Info.Pools of this node.
@@ -30,7 +31,7 @@ func ownUnserved(in Inputs) []netip.Prefix {
 		return []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
 	}
 
-	out := slices.Clone(in.Unserved)
+	out := slices.Concat(in.Unserved, services.CutOffAddresses(in.Revision.Config, in.Node, in.FailedEndpoints))
 	for _, pool := range in.Revision.Config.Cluster.LoadBalancerCIDRs {
 		if _, broken := in.BrokenLinkTo(pool.First); broken {
 			out = append(out, hostfit.Enclosing(pool))

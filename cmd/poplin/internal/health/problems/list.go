@@ -136,6 +136,7 @@ var layers = [][]record.ProblemCode{
 	{"peer-key-mismatch", "peer-key-duplicate", "peer-underlay-family"},
 	{"relay-unreachable", "relay-drops", "path-lossy"},
 	{"cut-off", "peer-failed", "peer-not-joined", "overlay-silent", "mtu-black-hole", "gossip-lost", "gossip-tcp-only", "gossip-indirect"},
+	{"endpoint-failed"},
 	{"peer-unverified", "no-endpoints", "address-unannounced", "route-no-endpoints", "route-unreachable", "proxy-unreachable"},
 }
 

@@ -326,9 +326,12 @@ func unreadyServices(snap round.Snapshot) (out []record.Problem) {
 		}
 
 		cause := "its pods or containers have stopped, or it no longer selects them"
-		if isUnsteady {
+		switch {
+		case len(s.Document.Selector) == 0 && total > 0:
+			cause = "its servers fail their probes, or their EndpointSlices say that they are not ready"
+		case isUnsteady:
 			cause = "its pods or containers stop or fail again within seconds"
-		} else if total > 0 {
+		case total > 0:
 			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down or cut off"
 		}
 

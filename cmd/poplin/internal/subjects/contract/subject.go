@@ -57,7 +57,7 @@ type Process struct {
 	Spool     *durable.Spool
 	Log       *slog.Logger
 
-	// The fields below are nil in a plan without a daemon, which calls only Part.AddFacts.
+	// The fields below are nil in a plan without a daemon, which calls only Part.AddFacts and Part.AddSavedInputs.
 	Documents *revision.Follower
 	// Servers returns the servers that the node must keep reaching, and Verdict what it says about a probation.
 	Servers func() []hostfit.Server
@@ -74,6 +74,8 @@ type Part struct {
 
 	// AddFacts adds what the subject's guards must know about the host, to judge a revision. facts has the protected servers.
 	AddFacts func(ctx context.Context, facts *hostfit.Facts, c *schema.Config, purpose Purpose)
+	// AddSavedInputs replaces Connected.AddInputs in a plan without a daemon. It adds what the last daemon has left.
+	AddSavedInputs func(*round.Inputs)
 
 	Connect func(Node) Connected
 }
