@@ -23,10 +23,10 @@ import (
 )
 
 // exposures are the highest allowed levels of systemd-analyze(1); 10.0 is no
-// hardening. poplin-pod-retry@.service only starts units.
+// hardening.
 var exposures = map[string]float64{
 	"poplin.service": 5.3, "poplin-pod@.service": 1.5, "poplin-leave.service": 1.5, "poplin-sync-agent.service": 2.0,
-	"poplin-ingress@.service": 2.0, "poplin-notify.service": 2.0,
+	"poplin-ingress@.service": 2.0, "poplin-notify.service": 2.0, "poplin-drain@.service": 1.5,
 }
 
 // units returns the names of the unit files.
@@ -36,11 +36,11 @@ func units(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	paths, err := filepath.Glob("*.path")
+	targets, err := filepath.Glob("*.target")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return append(services, paths...)
+	return append(services, targets...)
 }
 
 // installed copies the unit files into a directory. They run an empty script
@@ -139,9 +139,8 @@ func TestMissingPodDelaysNoBoot(t *testing.T) {
 		t.Error("poplin-pod@.service is restarted within its start job")
 	}
 	// Units that require the pod are started when it appears.
-	retry := regexp.MustCompile(`(?m)^OnFailure=(\S+)%i(\.path)$`).FindStringSubmatch(unit)
-	if retry == nil || !slices.Contains(units(t), retry[1]+retry[2]) {
-		t.Errorf("no unit waits for a pod that is created later: %v", retry)
+	if !strings.Contains(unit, "\nExecStopPost=-+/usr/bin/poplin unit postpone %i\n") || !slices.Contains(units(t), "poplin-resume@.target") {
+		t.Error("no unit waits for a pod that is created later")
 	}
 }
 

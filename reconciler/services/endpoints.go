@@ -18,7 +18,7 @@ type candidate struct {
 	sameZone                    bool // in the same zone as this node
 	ready, serving, terminating bool
 	avoided                     bool // the overlay to it is broken, its node has a fault, or it or its host shuts down
-	stopping                    bool // a deployment is about to stop its container
+	stopping                    bool // it is about to stops container
 	leaving                     bool // it is terminating only because its host shuts down
 	paused                      bool // it served until its node fell silent a moment ago
 	lost                        bool // packets to it have got no answer for longer than a pause

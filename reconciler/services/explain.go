@@ -155,7 +155,7 @@ func (x *explainer) addPods(e *Explanation, all, local slotCounts) {
 
 		terminating := pod.NodeName + " is drained"
 		if c.stopping {
-			terminating = "a deployment is about to stop it"
+			terminating = "it is about to stop"
 		}
 		out.Reason = x.reason(c, out, terminating, func() string { return x.notReadyReason(pod) })
 		e.Candidates = append(e.Candidates, out)

@@ -139,7 +139,7 @@ func (n *node) podAddress(p *schema.Pod, family schema.Family) (_ netip.Addr, re
 	}
 	addresses, ready := known.Addresses, known.Ready || known.Draining
 	if p.HostNetwork {
-		addresses, ready = n.announcedAddresses, known.Ready || !found && !n.announcesHostPods
+		addresses, ready = n.announcedAddresses, ready || !found && !n.announcesHostPods
 		if len(addresses) == 0 {
 			addresses = n.documentAddresses
 		}

@@ -43,6 +43,8 @@ type Backend interface {
 	// Environment returns the service environment variables of a namespace.
 	Environment(namespace string) (Environment, error)
 
+	// Act calls a part's action by its name. The error is an *UnknownError if there is none with the name.
+	Act(ctx context.Context, name, argument string) (Progress, error)
 	Reload(ctx context.Context) error
 	Ack(revision string) error
 	Release(what string) error

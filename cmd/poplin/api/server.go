@@ -202,6 +202,9 @@ func handleControl(b Backend, handle addRoute) {
 	handle("POST /v1/release", func(r *http.Request) (any, error) { return nil, b.Release(r.URL.Query().Get("what")) })
 	handle("POST /v1/leave", func(r *http.Request) (any, error) { return nil, b.SetLeaving(r.Context(), true) })
 	handle("DELETE /v1/leave", func(r *http.Request) (any, error) { return nil, b.SetLeaving(r.Context(), false) })
+	handle("POST /v1/actions/{name}", func(r *http.Request) (any, error) {
+		return b.Act(r.Context(), r.PathValue("name"), r.URL.Query().Get("argument"))
+	})
 
 	// Each attempt may count against a limit of the authority.
 	handle("POST /v1/certificates/retry", onlyRootCan("retry certificates", func(r *http.Request) (any, error) {

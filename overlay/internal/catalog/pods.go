@@ -66,6 +66,16 @@ var podProblems = []Problem{
 		Remedy:  "Stop the process. The problem names its ID.",
 	},
 	{
+		Code: "unit-waiting", Level: Warning,
+		Meaning: "A systemd unit is stopped, because [its pod](reference/units.md) is not on the node.",
+		Remedy:  "Correct the Pod, and the unit starts by itself. If the unit is no longer needed, run `systemctl disable --now UNIT`.",
+	},
+	{
+		Code: "units-unfollowed", Level: Serious,
+		Meaning: "The daemon cannot stop or start the units of a pod, or restore their `resolv.conf`.",
+		Remedy:  "Correct the cause that the problem names, such as a masked unit. The daemon keeps trying.",
+	},
+	{
 		Code: "client-address-taken", Level: Warning,
 		Meaning: "A new [client](guides/clients.md) cannot connect, because a running pod has its address.",
 		Remedy:  "Give the client a free address, both in its annotation `poplin/ip` and in the line `Address` of its file.",

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -14,6 +15,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plugin"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/dropin"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // runPlugin answers a container engine, and reports whether one has called.
@@ -37,6 +41,7 @@ Cleanup leaves:
   - /var/lib/poplin-sync, /var/lib/poplin-ingress and /var/lib/poplin-notify
   - the containers and processes in pods, which lose the cluster's network and
     DNS; it names them first
+  - the drop-ins of systemd units in pods; it stops these units, and names them
 
 Sysctls are restored, except those that another program has changed since. Those
 for IP forwarding, accept_ra and the sizes of the neighbour and conntrack tables
@@ -62,6 +67,9 @@ use --restore-sysctls, now or in a later cleanup.`,
 			if !yes && !cmdutil.Confirmed(c, "Remove the pods, links, routes and nftables tables that poplin created on this host?") {
 				return exit.With(exit.Runtime, fmt.Errorf("nothing was removed"))
 			}
+			if err := stopUnits(c.Context(), o.RunDir); err != nil {
+				display.Printf(c.ErrOrStderr(), "Warning: cannot stop all units in pods: %v\n", err)
+			}
 			return exit.With(exit.Runtime, daemon.Cleanup(c.Context(), o, sysctls))
 		},
 	}
@@ -74,12 +82,52 @@ use --restore-sysctls, now or in a later cleanup.`,
 }
 
 func listRunningPods(c *cobra.Command, o daemon.Options) error {
-	running, err := daemon.RunningPods(c.Context(), o)
+	units, running, err := findRunning(c.Context(), o)
+	for _, u := range lists.Filter(units, func(u dropin.Entry) bool { return u.IsUp }) {
+		display.Printf(c.OutOrStdout(), "%s\n", describeUnit(u))
+	}
 	for _, line := range running {
 		display.Printf(c.OutOrStdout(), "%s\n", line)
 	}
 	return exit.With(exit.Runtime, err)
 }
+
+// findRunning returns the systemd units that are in pods, and describes the other processes and the containers.
+func findRunning(ctx context.Context, o daemon.Options) (units []dropin.Entry, others []string, err error) {
+	if systemd.Serves(o.RunDir) {
+		err = systemd.With(ctx, func(ctx context.Context, m systemd.Manager) (err error) {
+			units, err = dropin.List(ctx, m)
+			return err
+		})
+	}
+
+	others, othersErr := daemon.RunningPods(ctx, o, lists.Map(units, func(u dropin.Entry) string { return u.Unit })...)
+	return units, others, errors.Join(err, othersErr)
+}
+
+// stopUnits stops the systemd units in pods, while their commands still find the network and the files of those.
+func stopUnits(ctx context.Context, runDir string) error {
+	if !systemd.Serves(runDir) {
+		return nil
+	}
+
+	m, err := systemd.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+
+	return m.SuspendAll(ctx)
+}
+
+func describeUnit(u dropin.Entry) string {
+	return fmt.Sprintf("unit %s in the pod %s (%s)", u.Unit, u.Pod, u.File)
+}
+
+// unitsAdvice is complete without the manual and without poplin, like runningPodsAdvice.
+const unitsAdvice = `Their data stays. To run one in the network of the host, where no NetworkPolicy protects it, delete the named file if it is
+poplin-pod.conf, or else its lines that name the pod. Then run 'systemctl daemon-reload', and start the unit.
+`
 
 // runningPodsAdvice is complete without the manual, which a purge has removed by then.
 const runningPodsAdvice = `They are not stopped, and their data stays. Stop those that you no longer need.
@@ -92,9 +140,17 @@ That publishes the ports of its compose file, without the HTTPS and the password
 func warnOfRunningPods(c *cobra.Command, o daemon.Options) {
 	out := c.ErrOrStderr()
 
-	running, err := daemon.RunningPods(c.Context(), o)
+	units, running, err := findRunning(c.Context(), o)
 	if err != nil {
 		display.Printf(out, "Warning: cannot list all containers that lose the cluster's network and DNS: %v\n", err)
+	}
+
+	if len(units) > 0 {
+		fmt.Fprintln(out, "Warning: these stop, and cannot start without their pods:")
+		for _, u := range units {
+			display.Printf(out, "  %s\n", describeUnit(u))
+		}
+		display.Printf(out, unitsAdvice)
 	}
 	if len(running) == 0 {
 		return

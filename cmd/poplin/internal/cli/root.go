@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/unit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/wait"
 )
@@ -97,6 +98,7 @@ func addCommands(root *cobra.Command, program cmdutil.Options) {
 		cmdutil.Forwarded(newAckCommand(), program),
 		cmdutil.Forwarded(newRetryCommand(), program),
 		cmdutil.Forwarded(newRekeyCommand(), program),
+		unit.NewCommand(program),
 		cmdutil.OnlyHere(newReleaseCommand()),
 		cmdutil.OnlyHere(newLeaveCommand()),
 		cmdutil.OnlyHere(newRestoreFirewallCommand(program)),

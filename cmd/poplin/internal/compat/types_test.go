@@ -91,7 +91,7 @@ var jsonTypes = map[string]string{
 	"projects":          "cmd/poplin/api.Projects",
 	"projects-question": "cmd/poplin/internal/subjects/projects.question",
 	"projects-turn":     "cmd/poplin/internal/subjects/projects.turnAnswer",
-	"projects-drain":    "cmd/poplin/internal/subjects/projects.drainAnswer",
+	"projects-drain":    "cmd/poplin/internal/subjects/drains.answer",
 	"projects-status":   "cmd/poplin/internal/subjects/projects.statusAnswer",
 	"routes-question":   "cmd/poplin/internal/subjects/web.surveyQuestion",
 	"routes-answer":     "cmd/poplin/internal/subjects/web.surveyAnswer",

@@ -17,8 +17,8 @@ import (
 )
 
 // RunningPods describes the containers and processes that run in this host's pods, one in a line. They outlive the daemon and Cleanup.
-// It changes nothing, and needs no daemon. With an error, the list may be incomplete.
-func RunningPods(ctx context.Context, o Options) ([]string, error) {
+// It leaves out the processes of some systemd units. It changes nothing, and needs no daemon. With an error, the list may be incomplete.
+func RunningPods(ctx context.Context, o Options, exceptUnits ...string) ([]string, error) {
 	lines, err := attachedContainers(o)
 
 	if config, configErr := lastConfig(o); configErr == nil { // otherwise this host is no node
@@ -30,7 +30,7 @@ func RunningPods(ctx context.Context, o Options) ([]string, error) {
 			err = errors.Join(err, errors.New(p.What))
 		}
 
-		lines = append(lines, processesInPods(config.Pods)...)
+		lines = append(lines, processesInPods(config.Pods, exceptUnits)...)
 	}
 
 	slices.Sort(lines)
@@ -61,8 +61,13 @@ func describeContainer(c round.Container) string {
 }
 
 // processesInPods describes one process in the network namespace of each Pod document.
-func processesInPods(pods []*schema.Pod) (lines []string) {
+func processesInPods(pods []*schema.Pod, exceptUnits []string) (lines []string) {
 	processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
+	processes = slices.DeleteFunc(processes, func(dir string) bool {
+		cgroups, _ := os.ReadFile(filepath.Join(dir, "cgroup")) // it may have ended since
+		parts := strings.FieldsFunc(string(cgroups), func(r rune) bool { return r == '/' || r == '\n' })
+		return slices.ContainsFunc(parts, func(part string) bool { return slices.Contains(exceptUnits, part) })
+	})
 
 	for _, pod := range pods {
 		name := pod.Meta.Name

@@ -92,7 +92,7 @@ func (n *node) forSubjects() contract.Node {
 		Members: n.gossip.snapshot, Ask: n.gossip.ask, AnnounceDeployer: n.gossip.announceDeployer, HasHostFault: n.hasHostFault,
 		Containers: contract.Containers{
 			DockerSocket: containers.DockerSocket, Last: n.engines.Last, Enter: n.engines.Enter, Probed: n.live.readiness.Probed,
-			Absent: n.absences.Of, Obstacle: n.dockerRules.Obstacle,
+			Reprobe: n.live.readiness.Reprobe, Absent: n.absences.Of, Obstacle: n.dockerRules.Obstacle,
 		},
 		ServedView: func() view.View { return n.subjects.servedView() },
 	}

@@ -171,10 +171,11 @@ func (c liveCluster) addPeers(in *round.Inputs) {
 }
 
 func (c liveCluster) addHealth(in *inputs) {
+	// A drain ends after its pod has lost its readiness. In this order, no round sees the former readiness without the drain.
+	c.subjects.addInputs(&in.Inputs)
 	in.Health = c.readiness.Health(in.Revision.Config.PodsOn(in.Node), in.namespaces)
 	in.Unserved, in.Fault = c.unserved.List()
 	in.Leaving = c.departure.IsLeaving()
-	c.subjects.addInputs(&in.Inputs)
 }
 
 // setIdle lets the probes rest while the overlay carries no traffic.

@@ -113,6 +113,21 @@ func (d *Daemon) Report(ctx context.Context, name string) (any, error) {
 	return nil, &api.UnknownError{Message: fmt.Sprintf("the daemon has no report %.63q; it may be older than this program", name)}
 }
 
+// Act implements api.Backend.
+func (d *Daemon) Act(ctx context.Context, name, argument string) (api.Progress, error) {
+	n, err := d.configured()
+	if err != nil {
+		return api.Progress{}, err
+	}
+
+	for _, c := range n.components {
+		if act := c.Actions[name]; act != nil {
+			return act(ctx, argument)
+		}
+	}
+	return api.Progress{}, &api.UnknownError{Message: fmt.Sprintf("the daemon has no action %.63q; it may run without systemd", name)}
+}
+
 // RetryCertificates implements api.Backend.
 func (d *Daemon) RetryCertificates(_ context.Context, names []string) error {
 	n, err := d.configured()

@@ -73,7 +73,7 @@ func (n *node) plan(ctx context.Context, next *revision.Revision, facts *hostfit
 	}
 
 	in := f.reading.complete(new(containers.Pods)).Inputs
-	in.Facts = facts
+	in.Facts, in.KeptFiles = facts, nil
 	notes := names.Preview(ctx, &in)
 
 	planned, err := plan.Compute(plan.Input{

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/probes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -31,6 +32,7 @@ var subjectList = []contract.Subject{
 	probes.Subject,
 	projects.Subject,
 	web.Subject,
+	units.Subject,
 }
 
 // parts has a part for each entry of subjectList. Its methods call the function of the same name in each part that has it.

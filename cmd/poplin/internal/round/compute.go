@@ -82,6 +82,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 		NoGossipYet: in.Gossip && !in.Members.Joined, Confirmed: confirmedCluster(in),
 		DockerDrops: in.DockerDrops, DockerPorts: in.DockerPorts, HasIPv6: in.HasIPv6,
 	})
+	result.State = withKeptFiles(result.State, in.Observed, in.KeptFiles)
 	if in.NoDaemon {
 		whole := result.State
 		result.State = whole.Only(func(o reconciler.Object) bool { return !onlyDaemonApplies(o) })

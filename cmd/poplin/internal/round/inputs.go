@@ -44,8 +44,10 @@ type Inputs struct {
 	view.Conditions
 	// Relayed says of the peers of a mesh whether their path leads through a relay. A missing one keeps the route that it has.
 	Relayed map[string]bool `json:",omitempty"`
-	// Draining are the pods of this node whose containers are about to stop.
+	// Draining are the pods of this node whose programs are about to stop.
 	Draining []schema.Name `json:",omitempty"`
+	// KeptFiles are the paths of files that stay for now, also if nothing else needs them. A plan has none.
+	KeptFiles []string `json:"-"`
 	// Fault is as in record.Info.
 	Fault record.Fault `json:",omitempty"`
 	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.

@@ -29,6 +29,7 @@ const waitHelp = `Wait until this node has reached a state:
   wait synced              the node has applied the newest commit of its source
   wait revision ID         the node has applied a revision, such as 4f2c9e1
   wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
+  wait unit UNIT           a systemd unit runs, and all nodes use its ready pod
   wait revoked NAME        the node refuses a removed node, client or public key
   wait deployed [PROJECT]  all hosts run the projects of the newest commit
 
@@ -57,12 +58,13 @@ func NewCommand() *cobra.Command {
 	var timeout time.Duration
 	var all bool
 	c := &cobra.Command{
-		Use:   "wait ready|synced|revision|pod|revoked|deployed [NAME...]",
+		Use:   "wait ready|synced|revision|pod|unit|revoked|deployed [NAME...]",
 		Short: "Wait until this node has reached a state",
 		Long:  waitHelp,
 		Example: `  poplin wait ready
   poplin wait revision 4f2c9e1 --all --timeout 2m
   poplin wait pod default/web-1
+  systemctl restart api && poplin wait unit api
   poplin wait deployed shop`,
 		Args: checkWaitArgs,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -81,6 +83,10 @@ func NewCommand() *cobra.Command {
 			if args[0] == "synced" && len(args) == 1 {
 				w := syncWait{client: client, dir: syncDir, all: all, awaitsCorrection: c.Flags().Changed("timeout"), log: c.ErrOrStderr()}
 				return exit.With(exit.Runtime, w.run(ctx))
+			}
+
+			if kind, unit := splitCondition(args); kind == "unit" && unit != "" {
+				return exit.With(exit.Runtime, awaitUnit(ctx, client, unit))
 			}
 
 			condition, err := waitCondition(args, all)
@@ -192,8 +198,8 @@ func waitCondition(args []string, all bool) (func(api.Status) (bool, string), er
 		}
 		return func(s api.Status) (bool, string) { return progress.HasPod(s, name) }, nil
 	}
-	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION, synced, deployed, revoked NAME or pod NAMESPACE/NAME",
-		strings.Join(args, " "))
+	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION, synced, deployed, revoked NAME, unit UNIT "+
+		"or pod NAMESPACE/NAME", strings.Join(args, " "))
 }
 
 // splitCondition accepts KIND ARGUMENT and KIND/ARGUMENT.
@@ -208,7 +214,7 @@ func splitCondition(args []string) (kind, argument string) {
 // completeWait completes the arguments of wait.
 func completeWait(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		return []string{"ready", "synced", "revision", "pod", "revoked", "deployed"}, cobra.ShellCompDirectiveNoFileComp
+		return []string{"ready", "synced", "revision", "pod", "unit", "revoked", "deployed"}, cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmdutil.CompleteNames(args[0])(c, args[1:], typed)
 }

@@ -46,6 +46,8 @@ type Readiness struct {
 	// not know yet, with the inodes of their namespaces.
 	restored map[schema.Name]uint64
 	saved    map[schema.Name]uint64
+	// probed are the pods that the prober has.
+	probed []health.Pod
 }
 
 // savedReadiness lists the pods that were announced as ready, with the inodes of
@@ -170,7 +172,23 @@ func (r *Readiness) configureProber(in round.Inputs, result round.Result, namesp
 		}
 		pods = append(pods, r.probedPod(p, inode, addresses))
 	}
+	r.probed = pods
 	r.prober.Configure(pods)
+}
+
+// Reprobe forgets the readiness of a pod whose program has ended. Like a new pod, it is not ready until its checks pass.
+func (r *Readiness) Reprobe(name schema.Name) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	i := slices.IndexFunc(r.probed, func(p health.Pod) bool { return p.Name == name })
+	if i < 0 {
+		return
+	}
+
+	r.probed[i].WasReady = false
+	r.prober.Configure(slices.Delete(slices.Clone(r.probed), i, i+1))
+	r.prober.Configure(r.probed)
 }
 
 func (r *Readiness) probedPod(p *schema.Pod, inode uint64, addresses []netip.Addr) health.Pod {

@@ -154,6 +154,21 @@ func TestProbedPods(t *testing.T) {
 	}
 }
 
+func TestReprobeForgetsOnePod(t *testing.T) {
+	c, namespaces := readyTree(t), map[string]uint64{"default_web": 7}
+	r := newTestReadiness(t, readyStateDir(t, linux.BootID()))
+	if got := r.runRound(c, namespaces); !got[webPod] || !got[hostPod] {
+		t.Fatalf("at the start: %v", got)
+	}
+
+	r.Reprobe(webPod)
+	for range 2 {
+		if got := r.runRound(c, namespaces); got[webPod] || !got[hostPod] {
+			t.Errorf("after the end of a program: %v", got)
+		}
+	}
+}
+
 // TestReadinessWithoutState checks that a pod with nothing to probe stays an endpoint after
 // the state directory was lost.
 func TestReadinessWithoutState(t *testing.T) {

@@ -27,7 +27,12 @@ type Component struct {
 	Answer questions.Handler
 	// Reports are what the socket has for the views of `poplin status`, by name.
 	Reports map[string]Report
+	// Actions are what commands can ask the component to do, by their names in package api.
+	Actions map[string]Action
 }
+
+// Action does something for a command, and says what is still missing. It must not wait for a round.
+type Action func(ctx context.Context, argument string) (api.Progress, error)
 
 // Report returns a value that is encoded as JSON. It must not wait for a round.
 type Report func(context.Context, round.Snapshot) any

@@ -121,6 +121,8 @@ type Containers struct {
 	Enter func(netns string, fn func() error) error
 	// Probed has the last results of the probes. A new reason for the same result causes no round.
 	Probed func() map[schema.Name]view.Readiness
+	// Reprobe forgets them for a pod whose program has ended.
+	Reprobe func(schema.Name)
 	// Absent returns those that a Service selects, but that are no pods.
 	Absent func(context.Context, *schema.Service) ([]api.AbsentContainer, error)
 	// Obstacle says why no container may be replaced now, or is "".

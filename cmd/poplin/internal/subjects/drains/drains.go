@@ -53,6 +53,8 @@ type Pod struct {
 	// Netns is "" for a pod in the host's network. Only its Ports then belong to it.
 	Netns string
 	Ports []uint16
+	// OutlivesProgram says that the network namespace stays. The kernel then still delivers what the program has written and closed.
+	OutlivesProgram bool
 }
 
 // Drain is the progress of one drain. Any goroutine may call its methods.
@@ -165,12 +167,17 @@ func (n Node) isIdle(pod Pod) bool {
 		return err
 	}
 
-	if pod.Netns != "" {
-		return n.Enter(pod.Netns, read) == nil && !hasClient(table, pod.Addresses)
+	var err error
+	if pod.Netns == "" {
+		err = read()
+	} else {
+		err = n.Enter(pod.Netns, read)
 	}
 
-	isOther := func(s sockets.Socket) bool { return !slices.Contains(pod.Ports, s.Local.Port()) }
-	return read() == nil && !hasClient(slices.DeleteFunc(table, isOther), pod.Addresses)
+	isIrrelevant := func(s sockets.Socket) bool {
+		return (pod.Netns == "" && !slices.Contains(pod.Ports, s.Local.Port())) || (pod.OutlivesProgram && s.State == sockets.FinWait1)
+	}
+	return err == nil && !hasClient(slices.DeleteFunc(table, isIrrelevant), pod.Addresses)
 }
 
 // hasClient reports whether another host is connected to a listener at one of some addresses.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -75,7 +76,7 @@ func (p *Proxies) downProblem(netns, class string) record.Problem {
 	case err != nil:
 		what += ": " + err.Error()
 		remedy = "if the unit is masked, run `systemctl unmask poplin-ingress@`, or take the proxy's Pod off this node"
-	case !usesSystemd(p.o.RunDir):
+	case !systemd.Serves(p.o.RunDir):
 		remedy = "run `" + text.Command("poplin-ingress --pod %s --run-dir %s", netns, p.o.RunDir) + "` in the network namespace of that name"
 	}
 	return record.Problem{Code: "proxy-down", Subject: "class " + class, What: what, Remedy: remedy}

@@ -113,7 +113,7 @@ func TestLostResolverIsAProblem(t *testing.T) {
 	p, _ := prepared(t, snap)
 
 	for _, err := range []error{nil, errors.ErrUnsupported} {
-		p.units.resolverErr = err
+		p.units.resolverErr = func() error { return err }
 		if first := p.Problems(snap)[0]; (first.Code == "proxy-resolver-lost") != (err != nil) {
 			t.Errorf("after the error %v: %v", err, first)
 		}

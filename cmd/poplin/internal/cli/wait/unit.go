@@ -1,0 +1,34 @@
+package wait
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/schema/wake"
+)
+
+// awaitUnit waits until a unit runs, and all nodes send connections to its pod.
+func awaitUnit(ctx context.Context, client *api.Client, unit string) error {
+	missing := api.ErrUnreachable.Error()
+	for {
+		p, err := client.Act(ctx, api.CheckUnit, unit)
+		switch {
+		case errors.As(err, new(*api.UnknownError)):
+			return err
+		case err == nil && p.Missing == "":
+			return nil
+		case err == nil:
+			missing = p.Missing
+		case ctx.Err() == nil:
+			missing = err.Error()
+		}
+
+		if !wake.Wait(ctx, time.After(cmdutil.WatchInterval)) {
+			return fmt.Errorf("timed out: %s", missing)
+		}
+	}
+}

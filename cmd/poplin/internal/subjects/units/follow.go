@@ -1,0 +1,275 @@
+package units
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema/text"
+	"github.com/poplin-net/poplin/schema/wake"
+)
+
+// The pauses of the follower. It hears of changed pods from the rounds, but must ask systemd about changed units.
+const (
+	// busyPause follows a pass that has found jobs to wait for.
+	busyPause = 250 * time.Millisecond
+	// waitingPause follows one that has found waiting units, or has failed.
+	waitingPause = 5 * time.Second
+	// resync is the time between two passes over all pods.
+	resync = time.Minute
+)
+
+// podState is a pod of this node as a round has found it.
+type podState struct {
+	// exists says that it has a network namespace with inode, or uses that of the host.
+	exists, isOnHost bool
+	inode            uint64
+	isUp, isReady    bool
+	// missed is the last time at which its present namespace did not exist. Units that have started before are in a former one.
+	missed time.Duration
+}
+
+// follower stops and starts units as their pods go and return.
+type follower struct {
+	log       *slog.Logger
+	resolvers *systemd.Resolvers
+	files     *heldFiles
+	work      chan struct{}
+
+	mu sync.Mutex
+	// pods is nil before the first round. Its keys are the names of network namespaces. A pod without an entry was missing at seen.
+	pods map[string]podState
+	seen time.Duration
+	// wantsAll asks the next pass to read all pods.
+	wantsAll bool
+	problems []record.Problem
+
+	// handled belongs to Run. It has the outcome of the last pass for each pod that units refer to.
+	handled map[string]outcome
+}
+
+// outcome is what a pass has found and done for one pod.
+type outcome struct {
+	state podState
+	// isBusy says that jobs must end first.
+	isBusy bool
+	// waiting are the members that wait for the pod, and resolving those that mount its resolv.conf.
+	waiting, resolving []string
+	err                error
+}
+
+func newFollower(log *slog.Logger, files *heldFiles) *follower {
+	return &follower{log: log, files: files, resolvers: systemd.NewResolvers(), work: make(chan struct{}, 1)}
+}
+
+// Prepare takes the pods of a round. namespaces is from before that round creates any, so a replaced namespace is seen as missing once.
+func (f *follower) Prepare(in round.Inputs, result round.Result, namespaces map[string]uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	now := systemd.Now()
+	pods := map[string]podState{}
+	for _, p := range in.Revision.Config.PodsOn(in.Node) {
+		if p.IsClient() {
+			continue
+		}
+
+		netns := object.NamespaceName(p.Namespace, p.Meta.Name.Name)
+		before := f.pods[netns]
+
+		s := podState{isOnHost: p.HostNetwork, isUp: p.HostNetwork || result.PodsUp[netns], isReady: in.Health[p.Meta.Name].Ready}
+		s.inode, s.exists = namespaces[netns]
+		if p.HostNetwork {
+			s.inode, s.exists = 0, true
+		}
+
+		s.missed = before.missed
+		if !s.exists || (before.exists && before.inode != s.inode) {
+			s.missed = now
+		}
+		pods[netns] = s
+	}
+
+	if f.files.prepare(&in) || f.pods == nil || !maps.Equal(pods, f.pods) {
+		wake.Signal(f.work)
+	}
+	f.pods, f.seen = pods, now
+}
+
+// followAll implements api.FollowUnits.
+func (f *follower) followAll(context.Context, string) (api.Progress, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	f.wantsAll = true
+	wake.Signal(f.work)
+	return api.Progress{}, nil
+}
+
+// Run follows the pods until ctx ends.
+func (f *follower) Run(ctx context.Context) error {
+	var resolvers sync.WaitGroup
+	resolvers.Go(func() { f.resolvers.Run(ctx) })
+	defer resolvers.Wait()
+
+	everything := time.Tick(resync)
+	for pause := resync; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-everything:
+			_, _ = f.followAll(ctx, "") // it never fails
+			continue
+		case <-f.work:
+		case <-time.After(pause):
+		}
+
+		// The end of the daemon must not come between the stop of a unit and its mark.
+		err := systemd.With(context.WithoutCancel(ctx), f.pass)
+		pause = f.conclude(err)
+	}
+}
+
+// pass handles the pods that have changed, or are not settled.
+func (f *follower) pass(ctx context.Context, m systemd.Manager) error {
+	f.mu.Lock()
+	pods, seen, wantsAll, removed := f.pods, f.seen, f.wantsAll, f.files.removed()
+	f.wantsAll = false
+	f.mu.Unlock()
+
+	names, err := m.PodNames(ctx)
+	if err != nil || pods == nil {
+		return err
+	}
+
+	handled := map[string]outcome{}
+	for _, netns := range names {
+		last, isKnown := f.handled[netns]
+		if wantsAll || !isKnown || slices.Contains(removed, netns) || last.state != pods[netns] || last.pause() < resync {
+			last = f.handle(ctx, m, netns, pods[netns], seen)
+		}
+		handled[netns] = last
+	}
+
+	for _, netns := range removed {
+		if o := handled[netns]; !o.isBusy && o.err == nil {
+			f.files.release(netns)
+		}
+	}
+
+	f.handled = handled
+	return nil
+}
+
+func (o outcome) pause() time.Duration {
+	switch {
+	case o.isBusy:
+		return busyPause
+	case o.err != nil, len(o.waiting) > 0:
+		return waitingPause
+	}
+	return resync
+}
+
+// handle carries out what decide says about a pod.
+func (f *follower) handle(ctx context.Context, m systemd.Manager, netns string, state podState, seen time.Duration) outcome {
+	pod, err := m.Pod(ctx, netns)
+	if err != nil {
+		return outcome{err: err}
+	}
+
+	d := decide(pod, state, seen)
+	o := outcome{state: state, isBusy: d.isBusy, waiting: d.waiting, resolving: systemd.Names(pod.Members(), systemd.Unit.MountsResolvConf)}
+	name := systemd.PodName(netns).String()
+
+	if d.suspend {
+		stopped, err := m.Suspend(ctx, pod)
+		f.log.Info("stopping the units of a pod that has gone", "pod", name, "units", stopped)
+		o.err = err
+	}
+	if len(d.resume) > 0 {
+		f.log.Info("starting the units that have waited for a pod", "pod", name, "units", d.resume)
+		o.err = m.Resume(ctx, d.resume)
+	}
+	for _, service := range d.needDrain {
+		o.err = errors.Join(o.err, m.AddDrain(ctx, service))
+	}
+	return o
+}
+
+// conclude passes on what a pass has found, and returns the pause before the next one.
+func (f *follower) conclude(err error) (pause time.Duration) {
+	var problems []record.Problem
+	resolving := map[string]string{}
+
+	pause = outcome{err: err}.pause()
+	for _, netns := range slices.Sorted(maps.Keys(f.handled)) {
+		o := f.handled[netns]
+		pause, err = min(pause, o.pause()), errors.Join(err, o.err)
+
+		for _, name := range o.waiting {
+			problems = append(problems, waitingProblem(name, netns, o.state))
+		}
+		for _, name := range o.resolving {
+			resolving[name] = netns
+		}
+	}
+
+	if err != nil && len(f.handled) > 0 {
+		problems = append(problems, failureProblem(err))
+	}
+	f.resolvers.Set(resolving)
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	f.problems = problems
+	return pause
+}
+
+// Problems reports units that wait for their pods, and what the daemon has failed to do for units.
+func (f *follower) Problems(round.Snapshot) []record.Problem {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	problems := slices.Clone(f.problems)
+	if err := f.resolvers.Err(); err != nil {
+		problems = append(problems, record.Problem{
+			Code: "units-unfollowed", Subject: "resolv.conf",
+			What:   fmt.Sprintf("a unit may use the host's resolver instead of the cluster's: %v", err),
+			Remedy: "restart the unit; this is checked again within a minute",
+		})
+	}
+	return problems
+}
+
+func waitingProblem(unit, netns string, state podState) record.Problem {
+	why := "is not on this node"
+	if state.isOnHost {
+		why = "has hostNetwork, and so no network namespace to join"
+	}
+
+	return record.Problem{
+		Code: "unit-waiting", Subject: "unit " + unit,
+		What:   fmt.Sprintf("%s is stopped, because its pod %s %s", unit, systemd.PodName(netns), why),
+		Remedy: "correct the Pod, and the unit starts by itself; or run `" + text.Command("systemctl disable --now %s", unit) + "`",
+	}
+}
+
+func failureProblem(err error) record.Problem {
+	return record.Problem{
+		Code: "units-unfollowed", Subject: "host",
+		What:   "cannot stop or start the units of pods: " + round.FirstLines(err),
+		Remedy: "`poplin unit list` shows the units; the daemon keeps trying",
+	}
+}
