@@ -288,12 +288,34 @@ func (b *builder) addEndpoints(c *schema.Config) {
 	}
 
 	for _, s := range c.Slices {
-		if slices.ContainsFunc(s.Endpoints, func(e schema.SliceEndpoint) bool { return slices.Contains(own, e.Address) }) {
-			for _, p := range s.Ports {
-				b.open(grant(schema.Name{Namespace: s.Namespace, Name: s.Service}, s.Place), p.Protocol, p.Port)
-			}
+		if !slices.ContainsFunc(s.Endpoints, func(e schema.SliceEndpoint) bool { return slices.Contains(own, e.Address) }) {
+			continue
 		}
+
+		g := grant(schema.Name{Namespace: s.Namespace, Name: s.Service}, s.Place)
+		for _, p := range s.Ports {
+			b.open(g, p.Protocol, p.Port)
+		}
+		b.open(g, schema.TCP, extraProbePort(s))
 	}
+}
+
+// extraProbePort returns the port at which other nodes probe the endpoints of a slice. It is 0 if there is no probe, or
+// if the slice lists that port.
+func extraProbePort(s *schema.EndpointSlice) uint16 {
+	var port uint16
+	switch {
+	case s.Probe == nil:
+	case s.Probe.TCP != nil:
+		port = s.Probe.TCP.Port
+	case s.Probe.HTTP != nil:
+		port = s.Probe.HTTP.Port
+	}
+
+	if slices.ContainsFunc(s.Ports, func(p schema.SlicePort) bool { return p.Protocol == schema.TCP && p.Port == port }) {
+		return 0
+	}
+	return port
 }
 
 // targetPort returns the port of a pod to which a port of a Service leads, or 0.
