@@ -101,6 +101,7 @@ func TestConflictBeginsAndEnds(t *testing.T) {
 	})
 }
 
+//gate:norace It takes 40 seconds with the race detector, which TestConflictBeginsAndEnds applies to the same code.
 func TestDetectorRate(t *testing.T) {
 	for _, test := range []struct {
 		addresses, maxPerMinute int
