@@ -36,11 +36,7 @@ func units(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	targets, err := filepath.Glob("*.target")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return append(services, targets...)
+	return services
 }
 
 // installed copies the unit files into a directory. They run an empty script
@@ -75,6 +71,10 @@ func read(t *testing.T, name string) string {
 func TestUnitsAreAccepted(t *testing.T) {
 	hosttest.Need(t, "systemd-analyze")
 	dir := installed(t)
+	// systemd-analyze gives each template the instance i, and a drain is bound to the service of that name.
+	if err := os.WriteFile(filepath.Join(dir, "i.service"), []byte("[Service]\nExecStart=/bin/true\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
 	for _, name := range units(t) {
 		cmd := exec.Command("systemd-analyze", "verify", "--man=no", filepath.Join(dir, name))
 		out, err := cmd.CombinedOutput()
@@ -139,7 +139,7 @@ func TestMissingPodDelaysNoBoot(t *testing.T) {
 		t.Error("poplin-pod@.service is restarted within its start job")
 	}
 	// Units that require the pod are started when it appears.
-	if !strings.Contains(unit, "\nExecStopPost=-+/usr/bin/poplin unit postpone %i\n") || !slices.Contains(units(t), "poplin-resume@.target") {
+	if !strings.Contains(unit, "\nExecStopPost=-+/usr/bin/poplin unit postpone %i\n") {
 		t.Error("no unit waits for a pod that is created later")
 	}
 }

@@ -33,7 +33,6 @@ contents:
 - {src: systemd/poplin.env, dst: /etc/poplin/poplin.env, type: config|noreplace}
 - {src: systemd/rt_protos.d/*, dst: /etc/iproute2/rt_protos.d/, type: config|noreplace}
 - {src: systemd/*.service, dst: /usr/lib/systemd/system/}
-- {src: systemd/*.target, dst: /usr/lib/systemd/system/}
 - {src: systemd/nftables.service.d/*, dst: /usr/lib/systemd/system/nftables.service.d/}
 - {src: systemd/podman-restart.service.d/*, dst: /usr/lib/systemd/system/podman-restart.service.d/}
 - {src: systemd/libpod-.scope.d/*, dst: /usr/lib/systemd/system/libpod-.scope.d/}

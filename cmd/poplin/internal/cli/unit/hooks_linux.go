@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -83,9 +84,10 @@ func awaitPod(ctx context.Context, netns string, timeout time.Duration) error {
 	}
 }
 
-// postpone runs after the unit of a pod has stopped or failed. After a failure, the jobs that have waited for it still exist.
+// postpone runs when the unit of a pod has started, failed or stopped. In the first two cases, the jobs that wait for it still exist.
 func postpone(c *cobra.Command, args []string) error {
-	if os.Getenv("SERVICE_RESULT") == "success" {
+	result, hasEnded := os.LookupEnv("SERVICE_RESULT")
+	if result == "success" || (!hasEnded && systemd.HasNamespace(args[0])) {
 		return nil
 	}
 
@@ -93,6 +95,11 @@ func postpone(c *cobra.Command, args []string) error {
 		pod, err := m.Pod(ctx, args[0])
 		if err != nil {
 			return err
+		}
+
+		// A pod in the host's network is there only for units that join no namespace.
+		if !hasEnded && !slices.ContainsFunc(pod.Members(), systemd.Unit.JoinsNamespace) {
+			return nil
 		}
 
 		defer tellDaemon(ctx)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +20,7 @@ import (
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// withSystemd calls use with a connection that outlasts an interrupt, so that Ctrl-C leaves no unit stopped.
+// withSystemd calls use with a connection that outlasts an interrupt, so that neither Ctrl-C nor the end of ssh leaves a unit stopped.
 func withSystemd(c *cobra.Command, use func(context.Context, systemd.Manager) error) error {
 	switch {
 	case !systemd.Serves(systemd.RunDir):
@@ -27,6 +29,7 @@ func withSystemd(c *cobra.Command, use func(context.Context, systemd.Manager) er
 		return exit.With(exit.Runtime, fmt.Errorf("`%s` needs root", c.CommandPath()))
 	}
 
+	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	ctx := context.WithoutCancel(c.Context())
 	m, err := systemd.Connect(ctx)
 	if err != nil {

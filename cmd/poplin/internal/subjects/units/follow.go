@@ -3,7 +3,6 @@ package units
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -15,7 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/schema/text"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -65,7 +64,11 @@ type outcome struct {
 	isBusy bool
 	// waiting are the members that wait for the pod, and resolving those that mount its resolv.conf.
 	waiting, resolving []string
-	err                error
+	// resume and blocked are those of the decision.
+	resume, blocked []string
+	// unmarked are the units that a stop has left without their marks. Only this list still knows that they have run.
+	unmarked []string
+	err      error
 }
 
 func newFollower(log *slog.Logger, files *heldFiles) *follower {
@@ -152,14 +155,24 @@ func (f *follower) pass(ctx context.Context, m systemd.Manager) error {
 		return err
 	}
 
+	// systemd forgets a pod whose units are stopped, and have no marks.
+	for netns, last := range f.handled {
+		if len(last.unmarked) > 0 {
+			names = lists.AppendNew(names, netns)
+		}
+	}
+
 	handled := map[string]outcome{}
 	for _, netns := range names {
 		last, isKnown := f.handled[netns]
-		if wantsAll || !isKnown || slices.Contains(removed, netns) || last.state != pods[netns] || last.pause() < resync {
+		isSettled := isKnown && last.state == pods[netns] && last.state.isUp && last.pause() == resync
+		if wantsAll || !isSettled || slices.Contains(removed, netns) {
 			last = f.handle(ctx, m, netns, pods[netns], seen)
 		}
 		handled[netns] = last
 	}
+
+	f.resume(ctx, m, handled)
 
 	for _, netns := range removed {
 		if o := handled[netns]; !o.isBusy && o.err == nil {
@@ -181,30 +194,51 @@ func (o outcome) pause() time.Duration {
 	return resync
 }
 
-// handle carries out what decide says about a pod.
+// handle carries out what decide says about a pod, except for starts.
 func (f *follower) handle(ctx context.Context, m systemd.Manager, netns string, state podState, seen time.Duration) outcome {
+	unmarked := f.handled[netns].unmarked
+	if err := m.MarkWaiting(ctx, unmarked); err != nil {
+		return outcome{unmarked: unmarked, err: err}
+	}
+
 	pod, err := m.Pod(ctx, netns)
 	if err != nil {
 		return outcome{err: err}
 	}
 
 	d := decide(pod, state, seen)
-	o := outcome{state: state, isBusy: d.isBusy, waiting: d.waiting, resolving: systemd.Names(pod.Members(), systemd.Unit.MountsResolvConf)}
-	name := systemd.PodName(netns).String()
+	o := outcome{state: state, isBusy: d.isBusy, waiting: d.waiting, resume: d.resume, blocked: d.blocked}
+	o.resolving = systemd.Names(pod.Members(), systemd.Unit.MountsResolvConf)
 
 	if d.suspend {
 		stopped, err := m.Suspend(ctx, pod)
-		f.log.Info("stopping the units of a pod that has gone", "pod", name, "units", stopped)
-		o.err = err
-	}
-	if len(d.resume) > 0 {
-		f.log.Info("starting the units that have waited for a pod", "pod", name, "units", d.resume)
-		o.err = m.Resume(ctx, d.resume)
+		f.log.Info("stopping the units of a pod that has gone", "pod", systemd.PodName(netns).String(), "units", stopped)
+		if err != nil {
+			o.unmarked, o.err = stopped, err
+		}
 	}
 	for _, service := range d.needDrain {
 		o.err = errors.Join(o.err, m.AddDrain(ctx, service))
 	}
 	return o
+}
+
+// resume starts the waiting units of the pods that are back. A unit that also needs another pod is left to that one.
+func (f *follower) resume(ctx context.Context, m systemd.Manager, handled map[string]outcome) {
+	var blocked []string
+	for _, o := range handled {
+		blocked = append(blocked, o.blocked...)
+	}
+
+	for netns, o := range handled {
+		if names := lists.Without(o.resume, blocked); len(names) > 0 {
+			f.log.Info("starting the units that have waited for a pod", "pod", systemd.PodName(netns).String(), "units", names)
+			o.err = errors.Join(o.err, m.Resume(ctx, names))
+		}
+
+		o.resume = nil
+		handled[netns] = o
+	}
 }
 
 // conclude passes on what a pass has found, and returns the pause before the next one.
@@ -235,41 +269,4 @@ func (f *follower) conclude(err error) (pause time.Duration) {
 
 	f.problems = problems
 	return pause
-}
-
-// Problems reports units that wait for their pods, and what the daemon has failed to do for units.
-func (f *follower) Problems(round.Snapshot) []record.Problem {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-
-	problems := slices.Clone(f.problems)
-	if err := f.resolvers.Err(); err != nil {
-		problems = append(problems, record.Problem{
-			Code: "units-unfollowed", Subject: "resolv.conf",
-			What:   fmt.Sprintf("a unit may use the host's resolver instead of the cluster's: %v", err),
-			Remedy: "restart the unit; this is checked again within a minute",
-		})
-	}
-	return problems
-}
-
-func waitingProblem(unit, netns string, state podState) record.Problem {
-	why := "is not on this node"
-	if state.isOnHost {
-		why = "has hostNetwork, and so no network namespace to join"
-	}
-
-	return record.Problem{
-		Code: "unit-waiting", Subject: "unit " + unit,
-		What:   fmt.Sprintf("%s is stopped, because its pod %s %s", unit, systemd.PodName(netns), why),
-		Remedy: "correct the Pod, and the unit starts by itself; or run `" + text.Command("systemctl disable --now %s", unit) + "`",
-	}
-}
-
-func failureProblem(err error) record.Problem {
-	return record.Problem{
-		Code: "units-unfollowed", Subject: "host",
-		What:   "cannot stop or start the units of pods: " + round.FirstLines(err),
-		Remedy: "`poplin unit list` shows the units; the daemon keeps trying",
-	}
 }

@@ -5,6 +5,7 @@
 //	decide.go    the rule for that
 //	files.go     keeping what those units need to stop
 //	plan.go      which units a change stops or starts
+//	problems.go  what people see of it
 //	stops.go     draining a pod before one of its units stops
 //	serving.go   whether a unit serves again
 //	systemd/     the units of the host, and the state that systemd keeps for Poplin

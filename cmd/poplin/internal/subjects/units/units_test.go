@@ -65,7 +65,7 @@ func TestDecide(t *testing.T) {
 		"the namespace is replaced":    {"active", "active", "", replaced, 20, suspend},
 		"back, before the stop ends":   {"", "deactivating stop waiting", "", replaced, 20, decision{isBusy: true}},
 		"back, while the wait fails":   {"deactivating start", "start waiting", "", present, 20, decision{isBusy: true}},
-		"back, without an interface":   {"", "waiting", "", podState{exists: true}, 20, decision{}},
+		"back, without an interface":   {"", "waiting", "", podState{exists: true}, 20, decision{waiting: db}},
 		"back":                         {"", "waiting", "waiting", present, 20, decision{resume: []string{"db.service", "app.service"}}},
 		"back, after root's stop":      {"", "", "", present, 20, decision{}},
 		"lines by hand":                {"active", "active undrained", "active undrained", present, 20, decision{needDrain: db}},
@@ -77,6 +77,11 @@ func TestDecide(t *testing.T) {
 		own := testUnit(systemd.PodUnit(netns), test.own)
 		own.Properties = map[string]any{"ConsistsOf": db}
 		affected := []systemd.Unit{testUnit("db.service", test.member), testUnit("app.service", test.dependent)}
+
+		// A pod that is not there for its units also keeps other pods from starting them.
+		if test.want.isBusy || test.want.waiting != nil {
+			test.want.blocked = []string{"db.service", "app.service"}
+		}
 
 		if got := decide(systemd.Pod{Netns: netns, Own: own, Affected: affected}, test.state, test.seen); !reflect.DeepEqual(got, test.want) {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)

@@ -76,8 +76,12 @@ func Source(u systemd.Unit) (path string, isOwn bool) {
 	return u.Text("FragmentPath"), false
 }
 
-// content returns the drop-in for a unit. netns may have specifiers of systemd.
+// content returns the drop-in for a unit, or nil if netns is "". That name may have specifiers.
 func content(unit, netns string) []byte {
+	if netns == "" {
+		return nil
+	}
+
 	lines := unitLines + serviceLines
 	if strings.HasSuffix(unit, ".socket") {
 		lines = unitLines + socketLines
@@ -104,13 +108,16 @@ func write(unit string, content []byte) (changed bool, err error) {
 	return true, durable.WriteFile(path, content, 0o644)
 }
 
+// specifiers matches those of systemd that the name of a pod may have.
+var specifiers = regexp.MustCompile(`%[ilH]`)
+
 // podName matches NAMESPACE/NAME once its specifiers are replaced.
 var podName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9.]*[a-z0-9])?$`)
 
 // ParsePod parses the name of a pod for a unit. It may have the specifiers %i, %l and %H.
 func ParsePod(name, unit string) (schema.Name, error) {
 	pod, err := schema.ParseName(name)
-	switch plain := strings.NewReplacer("%i", "x", "%l", "x", "%H", "x").Replace(pod.String()); {
+	switch plain := specifiers.ReplaceAllString(pod.String(), "x"); {
 	case err != nil:
 		return pod, err
 	case !podName.MatchString(plain) || len(plain) > 200:

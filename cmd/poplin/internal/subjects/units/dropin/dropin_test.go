@@ -43,12 +43,13 @@ func TestUnitsThatCannotJoin(t *testing.T) {
 	pod := []string{"poplin-pod@default_db.service"}
 
 	for want, properties := range map[string]map[string]any{
-		"":                     {"Type": "forking", "Before": []string{"multi-user.target"}, "PartOf": pod, "DropInPaths": []string{Path("a")}},
-		"name a@1.service":     {"Type": "oneshot", "ConsistsOf": []string{"poplin-resume@a.service.target", "a@1.service"}},
-		"before network-pre":   {"Before": []string{"shutdown.target", "network-pre.target"}},
-		"is transient":         {"Transient": true},
-		"is a part of Poplin":  {"FragmentPath": "/usr/lib/systemd/system/poplin-deploy.service"},
-		"/etc/a.service puts ": {"Requires": pod, "FragmentPath": "/etc/a.service"},
+		"":                      {"Type": "forking", "Before": []string{"multi-user.target"}, "PartOf": pod, "DropInPaths": []string{Path("a")}},
+		"name a@1.service":      {"Type": "oneshot", "ConsistsOf": []string{"poplin-resume@a.service", "a@1.service"}},
+		"before network-pre":    {"Before": []string{"shutdown.target", "network-pre.target"}},
+		"refuses to be stopped": {"RefuseManualStop": true},
+		"is transient":          {"Transient": true},
+		"is a part of Poplin":   {"FragmentPath": "/usr/lib/systemd/system/poplin-deploy.service"},
+		"/etc/a.service puts ":  {"Requires": pod, "FragmentPath": "/etc/a.service"},
 	} {
 		err := checkJoin(systemd.Unit{Properties: properties}, "a.service")
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

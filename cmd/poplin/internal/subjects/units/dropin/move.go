@@ -1,6 +1,7 @@
 package dropin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,137 +11,12 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// Result says what Add or Remove has done.
-type Result struct {
-	// Units are the names of the unit and of its sockets.
-	Units []string
-	// Pod is the pod that they are in now, or "". An instance that loses its own drop-in may still have that of its template.
-	Pod     string
-	Changed bool
-	// Started are the units that run again, and Waiting those that start when their pod is there.
-	Started, Waiting []string
-}
-
-// Add puts a unit into a pod, with the sockets that listen for it. It restarts the units that run, and starts no other.
-func Add(ctx context.Context, m systemd.Manager, name string, pod schema.Name) (Result, error) {
-	unit, name, err := load(ctx, m, name)
-	if err != nil {
-		return Result{}, err
-	}
-
-	netns := object.NamespaceName(pod.Namespace, pod.Name)
-	if err := checkJoin(unit, name); err != nil {
-		return Result{}, err
-	}
-
-	names, err := withSockets(ctx, m, unit, name)
-	if err != nil {
-		return Result{}, err
-	}
-	return move(ctx, m, names, func(name string) []byte { return content(name, netns) })
-}
-
-// Remove takes a unit and its sockets out of their pod. It restarts those that run or wait, in the network of the host.
-func Remove(ctx context.Context, m systemd.Manager, name string) (Result, error) {
-	unit, canonical, err := load(ctx, m, name)
-	switch path, isOwn := Source(unit); {
-	case err != nil && durable.Exists(Path(name)): // the unit's package is gone, or it is masked
-		changed, err := write(name, nil)
-		return Result{Units: []string{name}, Changed: changed}, errors.Join(err, m.ReloadContext(ctx))
-	case err != nil:
-		return Result{}, err
-	case unit.Netns() != "" && !isOwn:
-		return Result{}, fmt.Errorf("`poplin unit add` has not put %s into its pod; delete the lines that name the pod from %s", canonical, path)
-	case isOwn && unitOf(path) != canonical:
-		return Result{}, fmt.Errorf("%s is in its pod as an instance of a template; run `%s` for all instances", canonical,
-			text.Command("poplin unit remove %s", unitOf(path)))
-	}
-
-	names, err := withSockets(ctx, m, unit, canonical)
-	if err != nil {
-		return Result{}, err
-	}
-	return move(ctx, m, names, func(string) []byte { return nil })
-}
-
-// sampleInstance stands for all instances of a template, which systemd cannot load by itself.
-const sampleInstance = "@poplin-sample."
-
-func isTemplate(name string) bool { return strings.HasSuffix(name, "@"+filepath.Ext(name)) }
-
-// load reads a unit, or an instance of a template. It also returns the name without aliases.
-func load(ctx context.Context, m systemd.Manager, name string) (_ systemd.Unit, canonical string, _ error) {
-	asked := name
-	if isTemplate(name) {
-		asked = strings.Replace(name, "@.", sampleInstance, 1)
-	}
-
-	unit, err := m.Unit(ctx, asked)
-	switch {
-	case err != nil:
-		return unit, "", err
-	case unit.Load == "not-found":
-		return unit, "", fmt.Errorf("this host has no unit %s; after you have written its file, run `systemctl daemon-reload`", name)
-	case unit.Load != "loaded":
-		return unit, "", fmt.Errorf("%s has the state %s; see `%s`", name, unit.Load, text.Command("systemctl status %s", name))
-	}
-	return unit, strings.Replace(unit.Name, sampleInstance, "@.", 1), nil
-}
-
-// earlyUnits start before the daemon, so a unit that starts before one of them cannot wait for a pod.
-var earlyUnits = []string{"sysinit.target", "basic.target", "network-pre.target", "network.target", "poplin.service"}
-
-// checkJoin returns why a unit cannot be put into a pod.
-func checkJoin(unit systemd.Unit, name string) error {
-	path, isOwn := Source(unit)
-	parts := slices.DeleteFunc(unit.List("ConsistsOf"), systemd.IsHelper)
-	early := lists.First(unit.List("Before"), func(other string) bool { return slices.Contains(earlyUnits, other) })
-
-	switch {
-	case unit.Properties["Transient"] == true:
-		return fmt.Errorf("%s is transient, and is gone once it stops; give it a file in %s", name, unitDir)
-	case unit.Netns() != "" && !isOwn:
-		return fmt.Errorf("%s puts %s into the pod %s; delete the lines that name the pod, and run `systemctl daemon-reload`",
-			path, name, systemd.PodName(unit.Netns()))
-	case strings.HasPrefix(filepath.Base(unit.Text("FragmentPath")), "poplin") && strings.HasPrefix(path, "/usr/"):
-		return fmt.Errorf("%s is a part of Poplin", name)
-	case early != "":
-		return fmt.Errorf("%s starts before %s, and so before there are pods", name, early)
-	case unit.Text("Type") == "oneshot" && len(parts) > 0:
-		return fmt.Errorf("%s only groups other units, which would stay on the host; name %s", name, strings.Join(parts, " or "))
-	}
-	return nil
-}
-
-// withSockets returns the name of a unit, after those of its sockets on the network. They would accept connections past the pod's policies.
-func withSockets(ctx context.Context, m systemd.Manager, unit systemd.Unit, name string) (names []string, _ error) {
-	for _, trigger := range unit.List("TriggeredBy") {
-		if !strings.HasSuffix(trigger, ".socket") {
-			continue
-		}
-
-		socket, err := m.Unit(ctx, trigger)
-		if err != nil {
-			return nil, err
-		}
-
-		// An entry has a type and an address. That of a Unix socket begins with / or @.
-		listeners, _ := socket.Properties["Listen"].([][]any)
-		if slices.ContainsFunc(listeners, func(l []any) bool { return strings.Contains(fmt.Sprint(l[1]), ":") }) {
-			names = append(names, strings.Replace(trigger, sampleInstance, "@.", 1))
-		}
-	}
-	return append(names, name), nil
-}
-
-// move gives some units other drop-ins. The units stop with their former settings, so their pod is drained.
-func move(ctx context.Context, m systemd.Manager, names []string, contentOf func(name string) []byte) (Result, error) {
+// move puts some units into the pod with a network namespace, or into none if that is "".
+func move(ctx context.Context, m systemd.Manager, names []string, netns string) (Result, error) {
 	instances, err := instancesOf(ctx, m, names)
 	if err != nil {
 		return Result{}, err
@@ -153,7 +29,7 @@ func move(ctx context.Context, m systemd.Manager, names []string, contentOf func
 
 	r := Result{Units: names}
 	for _, name := range names {
-		changed, err := write(name, contentOf(name))
+		changed, err := write(name, content(name, netns))
 		if err != nil {
 			return r, err
 		}
@@ -162,13 +38,13 @@ func move(ctx context.Context, m systemd.Manager, names []string, contentOf func
 
 	// A command that was killed may have changed only the files.
 	r.Changed = r.Changed || slices.ContainsFunc(affected[:len(instances)], func(u systemd.Unit) bool {
-		_, isLoaded := Source(u)
-		return isLoaded != (contentOf(u.Name) != nil)
+		fits, _ := filepath.Match(specifiers.ReplaceAllString(netns, "*"), u.Netns()) // the pattern is valid
+		return !fits || (u.State == "active" && u.RunsElsewhere())
 	})
 	if !r.Changed {
 		r.Waiting = systemd.Names(affected, func(u systemd.Unit) bool { return u.IsWaiting })
-	} else if err = errors.Join(m.Stop(ctx, instances), m.Await(ctx, instances), m.ReloadContext(ctx)); err == nil {
-		err = r.restart(ctx, m, instances, systemd.Names(affected, systemd.Unit.IsWanted))
+	} else {
+		err = r.reload(ctx, m, instances, affected)
 	}
 
 	unit, _, loadErr := load(ctx, m, names[len(names)-1])
@@ -176,6 +52,28 @@ func move(ctx context.Context, m systemd.Manager, names []string, contentOf func
 		r.Pod = entryOf(unit).Pod.String()
 	}
 	return r, errors.Join(err, loadErr)
+}
+
+// reload makes some units use their new drop-ins. They stop with their former settings, so their pod is drained.
+func (r *Result) reload(ctx context.Context, m systemd.Manager, moved []string, affected []systemd.Unit) error {
+	stop := func() error { return cmp.Or(m.Stop(ctx, moved), m.Await(ctx, moved)) }
+	if err := stop(); err != nil {
+		return err
+	}
+	if err := m.ReloadContext(ctx); err != nil {
+		return err
+	}
+
+	// A timer or a Unix socket may have started a unit before the reload.
+	meanwhile, err := m.WithDependents(ctx, moved)
+	if err == nil {
+		err = stop()
+	}
+	if err != nil {
+		return err
+	}
+
+	return r.restart(ctx, m, moved, lists.AppendNew(nil, systemd.Names(slices.Concat(affected, meanwhile), systemd.Unit.IsWanted)...))
 }
 
 // instancesOf replaces each template among some names by its instances that systemd has loaded, unless they have a drop-in of their own.

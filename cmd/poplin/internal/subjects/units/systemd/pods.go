@@ -56,7 +56,12 @@ func (m Manager) Members(ctx context.Context) (members []Unit, err error) {
 }
 
 // WithDependents reads some units, and after them all that stop with them.
-func (m Manager) WithDependents(ctx context.Context, names []string) (all []Unit, err error) {
+func (m Manager) WithDependents(ctx context.Context, names []string) ([]Unit, error) {
+	return m.walk(ctx, names, Unit.dependents)
+}
+
+// walk reads some units, and after them all that next leads to.
+func (m Manager) walk(ctx context.Context, names []string, next func(Unit) []string) (all []Unit, _ error) {
 	names = slices.Clone(names)
 	for i := 0; i < len(names); i++ {
 		u, err := m.Unit(ctx, names[i])
@@ -65,19 +70,19 @@ func (m Manager) WithDependents(ctx context.Context, names []string) (all []Unit
 		}
 
 		all = append(all, u)
-		names = lists.AppendNew(names, u.dependents()...)
+		names = lists.AppendNew(names, next(u)...)
 	}
 	return all, nil
 }
 
-// Suspend stops the units of a pod, without waiting for that. It returns those that now wait for the pod.
+// Suspend stops the units of a pod, without waiting for that. It returns those that are to wait for the pod, also with an error.
 func (m Manager) Suspend(ctx context.Context, p Pod) (waiting []string, err error) {
+	waiting = Names(p.Affected, Unit.IsWanted)
 	if err := m.Stop(ctx, []string{p.Own.Name}); err != nil {
-		return nil, err
+		return waiting, err
 	}
 
 	// The marks come second, because the stop of a unit removes its mark.
-	waiting = Names(p.Affected, Unit.IsWanted)
 	return waiting, m.MarkWaiting(ctx, waiting)
 }
 
@@ -95,16 +100,10 @@ func (m Manager) SuspendAll(ctx context.Context) error {
 			return err
 		}
 
-		up := Names(append(pod.Members(), pod.Own), Unit.IsUp)
-		if pod.Own.Load == "not-found" { // the package is gone, and with it the template of the marks
-			err = m.Stop(ctx, up)
-		} else {
-			_, err = m.Suspend(ctx, pod)
-		}
-		if err != nil {
+		if _, err := m.Suspend(ctx, pod); err != nil {
 			return err
 		}
-		stopping = append(stopping, up...)
+		stopping = append(stopping, Names(pod.Affected, Unit.IsUp)...)
 	}
 	return m.Await(ctx, stopping)
 }
@@ -112,29 +111,9 @@ func (m Manager) SuspendAll(ctx context.Context) error {
 // Stop stops some units in the order of their dependencies, without waiting for that.
 func (m Manager) Stop(ctx context.Context, names []string) (err error) {
 	for _, name := range names {
-		if _, stopErr := m.StopUnitContext(ctx, name, "replace", nil); stopErr != nil {
+		if _, stopErr := m.StopUnitContext(ctx, name, "replace", nil); stopErr != nil && !isError(stopErr, noSuchUnit) {
 			err = errors.Join(err, fmt.Errorf("stop %s: %w", name, stopErr))
 		}
-	}
-	return err
-}
-
-// MarkWaiting notes that some units are to start when their pod is there.
-func (m Manager) MarkWaiting(ctx context.Context, names []string) (err error) {
-	for _, name := range names {
-		err = errors.Join(err, m.start(ctx, resumeUnit(name), "replace"))
-	}
-	return err
-}
-
-// Resume starts some units and removes their marks. It does not wait for them.
-func (m Manager) Resume(ctx context.Context, names []string) (err error) {
-	for _, name := range names {
-		if startErr := m.start(ctx, name, "replace"); startErr != nil {
-			err = errors.Join(err, startErr)
-			continue
-		}
-		err = errors.Join(err, m.Stop(ctx, []string{resumeUnit(name)}))
 	}
 	return err
 }

@@ -37,6 +37,8 @@ func (u Unit) MountsResolvConf() bool {
 // the host, such as NetworkManager, replaces the file below it. A restart of a service would end its connections.
 type Resolvers struct {
 	changed chan struct{}
+	// futile belongs to Run. It has the main process of each service that does not see a new mount, because it has changed its root.
+	futile map[string]uint32
 
 	mu       sync.Mutex
 	services map[string]string
@@ -44,7 +46,9 @@ type Resolvers struct {
 }
 
 // NewResolvers returns Resolvers without services.
-func NewResolvers() *Resolvers { return &Resolvers{changed: make(chan struct{}, 1)} }
+func NewResolvers() *Resolvers {
+	return &Resolvers{changed: make(chan struct{}, 1), futile: map[string]uint32{}}
+}
 
 // Set gives the network namespace of each service.
 func (r *Resolvers) Set(services map[string]string) {
@@ -81,7 +85,7 @@ func (r *Resolvers) Run(ctx context.Context) {
 		}
 
 		stopWatching := watchResolvConf(r.changed)
-		err := With(ctx, func(ctx context.Context, m Manager) error { return m.restoreResolvers(ctx, services) })
+		err := With(ctx, func(ctx context.Context, m Manager) error { return r.restore(ctx, m, services) })
 
 		r.mu.Lock()
 		r.err = err
@@ -124,8 +128,8 @@ func watchResolvConf(changed chan struct{}) (stop func()) {
 	return func() { watcher.Close() }
 }
 
-// restoreResolvers mounts the resolv.conf of its pod in each running service that has lost it.
-func (m Manager) restoreResolvers(ctx context.Context, services map[string]string) error {
+// restore mounts the resolv.conf of its pod in each running service that has lost it.
+func (r *Resolvers) restore(ctx context.Context, m Manager, services map[string]string) error {
 	var errs []error
 	for name, netns := range services {
 		properties, err := m.GetAllPropertiesContext(ctx, name)
@@ -133,7 +137,7 @@ func (m Manager) restoreResolvers(ctx context.Context, services map[string]strin
 
 		pid, _ := properties["MainPID"].(uint32)
 		source := PodResolvConf(netns)
-		if properties["ActiveState"] != "active" || !hasOwnMounts(pid) || usesResolvConf(pid, source) {
+		if properties["ActiveState"] != "active" || r.futile[name] == pid || !hasOwnMounts(pid) || usesResolvConf(pid, source) {
 			continue
 		}
 
@@ -145,8 +149,17 @@ func (m Manager) restoreResolvers(ctx context.Context, services map[string]strin
 		if err != nil && hasOwnMounts(pid) {
 			errs = append(errs, fmt.Errorf("%s: %w: %s", bind, err, bytes.TrimSpace(output)))
 		}
+		if err == nil && !usesResolvConf(pid, source) && hasChangedRoot(pid, properties) {
+			r.futile[name] = pid
+		}
 	}
 	return errors.Join(errs...)
+}
+
+// hasChangedRoot reports whether a process has called chroot(2), or its unit has a root of its own.
+func hasChangedRoot(pid uint32, properties map[string]any) bool {
+	root, _ := os.Readlink(fmt.Sprintf("/proc/%d/root", pid))
+	return root != "/" || properties["RootDirectory"] != "" || properties["RootImage"] != ""
 }
 
 // hasOwnMounts reports whether a process exists, and has left the mount namespace of systemd. A simple service is active before that.

@@ -1,11 +1,9 @@
 // Package systemd reads and changes the units of a host. systemd keeps all state of units in pods, so none is lost with a
-// process of Poplin. That state is in three templates, which have no process while they are active:
+// process of Poplin. That state is in three kinds of units, which have no process while they are active:
 //
 //	poplin-pod@NETNS.service    is active while a pod exists. The units in the pod depend on it
 //	poplin-drain@NAME.service   is bound to NAME.service. It stops first, and drains the pod
-//	poplin-resume@UNIT.target   is active while UNIT is down only because a pod is missing
-//
-// The last one is part of its unit. So `systemctl stop` also ends the wait of a unit that does not run.
+//	poplin-resume@NAME.service  is the mark of a unit that is down only because a pod is missing; see marks.go
 package systemd
 
 import (
@@ -54,7 +52,6 @@ func HasNamespace(netns string) bool {
 func PodUnit(netns string) string { return podPrefix + netns + ".service" }
 
 func drainUnit(service string) string { return drainPrefix + service }
-func resumeUnit(unit string) string   { return resumePrefix + unit + ".target" }
 
 // Manager is a connection to systemd, which only root gets.
 type Manager struct{ *dbus.Conn }

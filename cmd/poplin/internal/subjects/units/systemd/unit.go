@@ -3,6 +3,7 @@ package systemd
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -41,7 +42,7 @@ func (m Manager) Unit(ctx context.Context, name string) (Unit, error) {
 	u.Name = u.Text("Id")
 
 	// One call gives the states of one moment. A pattern, unlike a name, loads no unit.
-	resume, drain := resumeUnit(u.Name), drainUnit(u.Name)
+	resume, drain := markOf(u.Name), drainUnit(u.Name)
 	quote := strings.NewReplacer(`\`, `[\\]`).Replace
 	list, err := m.ListUnitsByPatternsContext(ctx, nil, []string{quote(u.Name), quote(resume), quote(drain)})
 	if err != nil {
@@ -90,9 +91,20 @@ func (u Unit) IsStopping() bool {
 // IsStarting reports whether a job will start the unit.
 func (u Unit) IsStarting() bool { return u.Job == "start" || u.Job == "restart" }
 
-// IsWanted reports whether the unit runs or is going to, if nothing happens.
+// IsWanted reports whether the unit runs or is going to, if nothing happens. A marked one does, also while it stops.
 func (u Unit) IsWanted() bool {
-	return u.Job != "stop" && (u.IsWaiting || u.IsStarting() || (u.IsUp() && u.State != "deactivating"))
+	return u.IsWaiting || u.IsStarting() || (u.Job != "stop" && u.IsUp() && u.State != "deactivating")
+}
+
+// JoinsNamespace reports whether the unit cannot start without a network namespace.
+func (u Unit) JoinsNamespace() bool { return u.Text("NetworkNamespacePath") != "" }
+
+// RunsElsewhere reports whether the unit's main process is not in the network namespace that it has asked for.
+func (u Unit) RunsElsewhere() bool {
+	pid, _ := u.Properties["MainPID"].(uint32)
+	used, err := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid))
+	wanted, _ := os.Stat(u.Text("NetworkNamespacePath"))
+	return err == nil && u.JoinsNamespace() && !os.SameFile(used, wanted)
 }
 
 // Netns returns the name of the network namespace of the unit's pod, or "".
@@ -121,7 +133,13 @@ func (u Unit) dependents() []string {
 	return slices.DeleteFunc(all, IsHelper)
 }
 
-// IsHelper reports whether a unit is an instance of one of the templates that this package uses.
+// stoppers returns the units from which systemd passes a stop on to u, except for Poplin's own.
+func (u Unit) stoppers() []string {
+	all := u.List("Requires", "Requisite", "BindsTo", "PartOf", "StopPropagatedFrom")
+	return slices.DeleteFunc(all, IsHelper)
+}
+
+// IsHelper reports whether a unit is one of those that keep the state of this package.
 func IsHelper(name string) bool {
 	return strings.HasPrefix(name, podPrefix) || strings.HasPrefix(name, drainPrefix) || strings.HasPrefix(name, resumePrefix)
 }
