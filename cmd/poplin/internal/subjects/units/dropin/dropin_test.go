@@ -1,6 +1,7 @@
 package dropin
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 
@@ -48,10 +49,11 @@ func TestUnitsThatCannotJoin(t *testing.T) {
 		"before network-pre":    {"Before": []string{"shutdown.target", "network-pre.target"}},
 		"refuses to be stopped": {"RefuseManualStop": true},
 		"is transient":          {"Transient": true},
-		"is a part of Poplin":   {"FragmentPath": "/usr/lib/systemd/system/poplin-deploy.service"},
+		"is a part of Poplin":   {"Id": "poplin.service", "FragmentPath": "/lib/systemd/system/poplin.service"},
 		"/etc/a.service puts ":  {"Requires": pod, "FragmentPath": "/etc/a.service"},
 	} {
-		err := checkJoin(systemd.Unit{Properties: properties}, "a.service")
+		unit := systemd.Unit{Properties: properties}
+		err := checkJoin(unit, cmp.Or(unit.Text("Id"), "a.service"))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", properties, err, want)
 		}

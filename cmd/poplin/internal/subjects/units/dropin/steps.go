@@ -110,7 +110,7 @@ func checkJoin(unit systemd.Unit, name string) error {
 	case unit.Netns() != "" && !isOwn:
 		return fmt.Errorf("%s puts %s into the pod %s; delete the lines that name the pod, and run `systemctl daemon-reload`",
 			path, name, systemd.PodName(unit.Netns()))
-	case strings.HasPrefix(filepath.Base(unit.Text("FragmentPath")), "poplin") && strings.HasPrefix(path, "/usr/"):
+	case name == "poplin.service", strings.HasPrefix(name, "poplin-"):
 		return fmt.Errorf("%s is a part of Poplin", name)
 	case early != "":
 		return fmt.Errorf("%s starts before %s, and so before there are pods", name, early)
