@@ -13,7 +13,8 @@ the pod goes, and starts when the pod returns. Before it stops, the pod is
 drained. Sockets that listen for the service on the network move with it.
 
 A unit that runs is restarted, and no other is started or enabled. If the pod
-is not on this node yet, the unit stays stopped until it is.
+is not on this node yet, the unit stays stopped until it is. If the restart
+fails, the step is undone.
 
 For a template, all instances move, and %i in the name of the pod stands for
 the instance. %l stands for the host's name.

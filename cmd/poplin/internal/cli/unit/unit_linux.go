@@ -18,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // withSystemd calls use with a connection that outlasts an interrupt, so that neither Ctrl-C nor the end of ssh leaves a unit stopped.
@@ -52,15 +53,20 @@ func add(c *cobra.Command, args []string) error {
 	}
 
 	// A daemon that does not answer objects to nothing.
-	if status, err := briefly(c.Context(), api.NewClient(systemd.RunDir).Status); err == nil {
-		if err := checkPod(status, pod); err != nil {
-			return exit.With(exit.Runtime, err)
-		}
+	status, _ := briefly(c.Context(), api.NewClient(systemd.RunDir).Status)
+	if err := checkPod(status, pod); err != nil {
+		return exit.With(exit.Runtime, err)
 	}
 
 	return withSystemd(c, func(ctx context.Context, m systemd.Manager) error {
 		r, err := dropin.Add(ctx, m, name, pod)
 		report(c, r, err)
+
+		// The name may be mistyped.
+		if len(r.Waiting) > 0 && len(status.Pods) > 0 {
+			names := lists.Map(status.Pods, func(p api.Pod) string { return p.Namespace + "/" + p.Name })
+			display.Printf(c.OutOrStdout(), "The pods of this node are %s\n", text.JoinFirst(names, 10, ", "))
+		}
 		return err
 	})
 }

@@ -2,7 +2,6 @@ package units
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
@@ -53,7 +52,7 @@ func decide(pod systemd.Pod, state podState, seen time.Duration) decision {
 	}
 
 	lacksDrain := func(u systemd.Unit) bool {
-		return strings.HasSuffix(u.Name, ".service") && u.IsWanted() && !u.IsWaiting && u.Job != "restart" && !u.HasDrain
+		return u.IsServer() && u.IsWanted() && !u.IsWaiting && u.Job != "restart" && !u.HasDrain
 	}
 	d := decision{resume: systemd.Names(pod.Affected, isWaiting), needDrain: systemd.Names(members, lacksDrain)}
 

@@ -37,8 +37,9 @@ func waitingProblem(unit, netns string, state podState) record.Problem {
 
 	return record.Problem{
 		Code: "unit-waiting", Subject: "unit " + unit,
-		What:   fmt.Sprintf("%s is stopped, because its pod %s %s", unit, systemd.PodName(netns), why),
-		Remedy: "correct the Pod, and the unit starts by itself; or run `" + text.Command("systemctl disable --now %s", unit) + "`",
+		What: fmt.Sprintf("%s is stopped, because its pod %s %s", unit, systemd.PodName(netns), why),
+		Remedy: "correct the Pod, and the unit starts by itself; or name another pod with `poplin unit add`; or run `" +
+			text.Command("systemctl disable --now %s", unit) + "`",
 	}
 }
 

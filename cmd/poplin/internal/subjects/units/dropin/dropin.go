@@ -31,9 +31,11 @@ After=poplin-pod@NETNS.service
 ConditionPathExists=/run/netns/NETNS
 `
 
-// serviceLines follow unitLines. They leave out the variables of Services: those would replace the unit's own.
-const serviceLines = `Wants=poplin-drain@%N.service
+// drainLine follows unitLines for a server.
+const drainLine = "Wants=poplin-drain@%N.service\n"
 
+// serviceLines follow those. They leave out the variables of Services: those would replace the unit's own.
+const serviceLines = `
 [Service]
 NetworkNamespacePath=/run/netns/NETNS
 BindReadOnlyPaths=/run/poplin/pods/NETNS/resolv.conf:/etc/resolv.conf
@@ -77,7 +79,7 @@ func Source(u systemd.Unit) (path string, isOwn bool) {
 }
 
 // content returns the drop-in for a unit, or nil if netns is "". That name may have specifiers.
-func content(unit, netns string) []byte {
+func content(unit, netns string, isServer bool) []byte {
 	if netns == "" {
 		return nil
 	}
@@ -85,6 +87,8 @@ func content(unit, netns string) []byte {
 	lines := unitLines + serviceLines
 	if strings.HasSuffix(unit, ".socket") {
 		lines = unitLines + socketLines
+	} else if isServer {
+		lines = unitLines + drainLine + serviceLines
 	}
 	return []byte(strings.NewReplacer("NETNS", netns, "UNIT", unit).Replace(lines))
 }

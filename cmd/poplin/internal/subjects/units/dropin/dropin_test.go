@@ -48,6 +48,7 @@ func TestUnitsThatCannotJoin(t *testing.T) {
 		"name a@1.service":      {"Type": "oneshot", "ConsistsOf": []string{"poplin-resume@a.service", "a@1.service"}},
 		"before network-pre":    {"Before": []string{"shutdown.target", "network-pre.target"}},
 		"refuses to be stopped": {"RefuseManualStop": true},
+		"no longer accept":      {"Id": "ssh.socket"},
 		"is transient":          {"Transient": true},
 		"is a part of Poplin":   {"Id": "poplin.service", "FragmentPath": "/lib/systemd/system/poplin.service"},
 		"/etc/a.service puts ":  {"Requires": pod, "FragmentPath": "/etc/a.service"},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,7 +17,7 @@ import (
 )
 
 // move puts some units into the pod with a network namespace, or into none if that is "".
-func move(ctx context.Context, m systemd.Manager, names []string, netns string) (Result, error) {
+func move(ctx context.Context, m systemd.Manager, names []string, netns string, isServer bool) (Result, error) {
 	instances, err := instancesOf(ctx, m, names)
 	if err != nil {
 		return Result{}, err
@@ -28,8 +29,11 @@ func move(ctx context.Context, m systemd.Manager, names []string, netns string) 
 	}
 
 	r := Result{Units: names}
+	former := map[string][]byte{}
 	for _, name := range names {
-		changed, err := write(name, content(name, netns))
+		former[name], _ = os.ReadFile(Path(name)) // write reports one that cannot be read
+
+		changed, err := write(name, content(name, netns, isServer))
 		if err != nil {
 			return r, err
 		}
@@ -43,8 +47,8 @@ func move(ctx context.Context, m systemd.Manager, names []string, netns string) 
 	})
 	if !r.Changed {
 		r.Waiting = systemd.Names(affected, func(u systemd.Unit) bool { return u.IsWaiting })
-	} else {
-		err = r.reload(ctx, m, instances, affected)
+	} else if err = r.reload(ctx, m, instances, affected); errors.Is(err, errFailed) {
+		return Result{}, undo(ctx, m, former, instances, affected, err)
 	}
 
 	unit, _, loadErr := load(ctx, m, names[len(names)-1])
@@ -52,6 +56,26 @@ func move(ctx context.Context, m systemd.Manager, names []string, netns string) 
 		r.Pod = entryOf(unit).Pod.String()
 	}
 	return r, errors.Join(err, loadErr)
+}
+
+// errFailed is in the error for a unit that has run before a move, and does not start after it.
+var errFailed = errors.New("has failed to start")
+
+// undo restores the former drop-ins after a move has failed with an error, and restarts the units that have run before.
+func undo(ctx context.Context, m systemd.Manager, former map[string][]byte, moved []string, affected []systemd.Unit, failure error) error {
+	var err error
+	for name, content := range former {
+		_, writeErr := write(name, content)
+		err = errors.Join(err, writeErr)
+	}
+
+	if err == nil {
+		err = new(Result).reload(ctx, m, moved, affected)
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nthe way back has failed too: %w", failure, err)
+	}
+	return fmt.Errorf("%w\nnothing was changed, because the step was undone", failure)
 }
 
 // reload makes some units use their new drop-ins. They stop with their former settings, so their pod is drained.
@@ -99,6 +123,11 @@ func instancesOf(ctx context.Context, m systemd.Manager, names []string) (instan
 
 // restart starts the wanted units that a move has stopped. Those that need a missing pod are left to the daemon.
 func (r *Result) restart(ctx context.Context, m systemd.Manager, moved, wanted []string) error {
+	// Without its mark, systemd forgets a stopped unit, and so that it depends on a moved one.
+	if err := m.MarkWaiting(ctx, wanted); err != nil {
+		return err
+	}
+
 	var podless []string
 	for _, name := range moved {
 		unit, err := m.Unit(ctx, name)
@@ -117,17 +146,19 @@ func (r *Result) restart(ctx context.Context, m systemd.Manager, moved, wanted [
 
 	r.Waiting = systemd.Names(blocked, func(u systemd.Unit) bool { return slices.Contains(wanted, u.Name) })
 	starting := lists.Without(wanted, r.Waiting)
-	if err := errors.Join(m.MarkWaiting(ctx, r.Waiting), m.Resume(ctx, starting), m.Await(ctx, starting)); err != nil {
+	if err := cmp.Or(m.Resume(ctx, starting), m.Await(ctx, starting)); err != nil {
 		return err
 	}
 
 	var errs []error
 	for _, name := range starting {
 		unit, err := m.Unit(ctx, name)
-		if err == nil && unit.State == "failed" {
-			err = fmt.Errorf("%s has failed to start again; see `%s`", name, text.Command("journalctl -u %s", name))
-		}
-		if errs = append(errs, err); err == nil {
+		switch {
+		case err != nil:
+			errs = append(errs, err)
+		case unit.State == "failed", strings.HasPrefix(unit.Text("SubState"), "auto-restart"):
+			errs = append(errs, fmt.Errorf("%s %w; see `%s`", name, errFailed, text.Command("journalctl -u %s", name)))
+		case unit.IsUp():
 			r.Started = append(r.Started, name)
 		}
 	}

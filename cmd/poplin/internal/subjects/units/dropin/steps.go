@@ -28,6 +28,7 @@ type Result struct {
 }
 
 // Add puts a unit into a pod, with the sockets that listen for it. It restarts the units that run, and starts no other.
+// If one of them fails in the pod, all return to where they were.
 func Add(ctx context.Context, m systemd.Manager, name string, pod schema.Name) (Result, error) {
 	unit, name, err := load(ctx, m, name)
 	if err != nil {
@@ -43,7 +44,7 @@ func Add(ctx context.Context, m systemd.Manager, name string, pod schema.Name) (
 	if err != nil {
 		return Result{}, err
 	}
-	return move(ctx, m, names, netns)
+	return move(ctx, m, names, netns, unit.IsServer())
 }
 
 // Remove takes a unit and its sockets out of their pod. It restarts those that run or wait, in the network of the host.
@@ -66,7 +67,7 @@ func Remove(ctx context.Context, m systemd.Manager, name string) (Result, error)
 	if err != nil {
 		return Result{}, err
 	}
-	return move(ctx, m, names, "")
+	return move(ctx, m, names, "", false)
 }
 
 // sampleInstance stands for all instances of a template, which systemd cannot load by itself.
@@ -86,7 +87,7 @@ func load(ctx context.Context, m systemd.Manager, name string) (_ systemd.Unit, 
 	case err != nil:
 		return unit, "", err
 	case unit.Load == "not-found":
-		return unit, "", fmt.Errorf("this host has no unit %s; after you have written its file, run `systemctl daemon-reload`", name)
+		return unit, "", fmt.Errorf("this host has no unit %s, or it needs `systemctl daemon-reload`", name)
 	case unit.Load != "loaded":
 		return unit, "", fmt.Errorf("%s has the state %s; see `%s`", name, unit.Load, text.Command("systemctl status %s", name))
 	}
@@ -112,6 +113,8 @@ func checkJoin(unit systemd.Unit, name string) error {
 			path, name, systemd.PodName(unit.Netns()))
 	case name == "poplin.service", strings.HasPrefix(name, "poplin-"):
 		return fmt.Errorf("%s is a part of Poplin", name)
+	case slices.Contains([]string{"ssh", "sshd"}, strings.TrimSuffix(name, filepath.Ext(name))):
+		return fmt.Errorf("%s would no longer accept your logins to this host; for an SSH server in a pod, write a second unit", name)
 	case early != "":
 		return fmt.Errorf("%s starts before %s, and so before there are pods", name, early)
 	case unit.Text("Type") == "oneshot" && len(parts) > 0:

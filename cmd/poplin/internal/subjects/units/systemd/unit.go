@@ -96,6 +96,11 @@ func (u Unit) IsWanted() bool {
 	return u.IsWaiting || u.IsStarting() || (u.Job != "stop" && u.IsUp() && u.State != "deactivating")
 }
 
+// IsServer reports whether the unit is a service that stays active. A job that only runs to its end needs no drain.
+func (u Unit) IsServer() bool {
+	return strings.HasSuffix(u.Name, ".service") && (u.Text("Type") != "oneshot" || u.Properties["RemainAfterExit"] == true)
+}
+
 // JoinsNamespace reports whether the unit cannot start without a network namespace.
 func (u Unit) JoinsNamespace() bool { return u.Text("NetworkNamespacePath") != "" }
 
