@@ -73,7 +73,8 @@ func clusterMark(cluster string) []byte {
 
 // probe returns the ARP packet with which a node of a cluster asks who has an address.
 func probe(mac net.HardwareAddr, address netip.Addr, cluster string) []byte {
-	return slices.Concat([]byte(arpHeader), []byte{0, arpRequest}, mac, netip.IPv4Unspecified().AsSlice(), clusterMark(cluster), address.AsSlice())
+	sender := netip.IPv4Unspecified().AsSlice()
+	return slices.Concat([]byte(arpHeader), []byte{0, arpRequest}, mac, sender, clusterMark(cluster), address.AsSlice())
 }
 
 // parseProbeReply parses the answer to an ARP probe.

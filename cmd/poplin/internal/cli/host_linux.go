@@ -125,8 +125,9 @@ func describeUnit(u dropin.Entry) string {
 }
 
 // unitsAdvice is complete without the manual and without poplin, like runningPodsAdvice.
-const unitsAdvice = `Their data stays. To run one in the network of the host, where no NetworkPolicy protects it, delete the named file if it is
-poplin-pod.conf, or else its lines that name the pod. Then run 'systemctl daemon-reload', and start the unit.
+const unitsAdvice = `Their data stays. To run one in the network of the host, where no NetworkPolicy protects it,
+delete the named file if it is poplin-pod.conf, or else its lines that name the pod.
+Then run 'systemctl daemon-reload', and start the unit.
 `
 
 // runningPodsAdvice is complete without the manual, which a purge has removed by then.

@@ -186,7 +186,9 @@ func drainedPod(snap round.Snapshot, name schema.Name) drains.Pod {
 		return drains.Pod{Name: name}
 	}
 
-	pod := drains.Pod{Name: name, Labels: p.Labels, Addresses: snap.Result.PodAddresses[name], Netns: round.NetnsName(p), OutlivesProgram: true}
+	pod := drains.Pod{
+		Name: name, Labels: p.Labels, Addresses: snap.Result.PodAddresses[name], Netns: round.NetnsName(p), OutlivesProgram: true,
+	}
 	if p.HostNetwork {
 		pod.Addresses = snap.Inputs.Underlay.Addresses
 		pod.Ports = lists.Map(p.Ports, func(port schema.ContainerPort) uint16 { return port.Port })
