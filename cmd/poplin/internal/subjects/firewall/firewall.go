@@ -69,6 +69,8 @@ type Firewall struct {
 	kernel   kernel
 	err      error // of the last Sync
 	reopened rollback
+	// isPolling says that Run calls Sync again without a signal.
+	isPolling bool
 
 	// written is the content of the state file, or nil if that is unknown. loginsRead is the time of state.Logins.
 	written    *saved
@@ -117,7 +119,7 @@ func (f *Firewall) Run(ctx context.Context) error {
 
 	for {
 		_ = f.Sync(ctx) // Problems has the error
-		isOn := f.needsPolls()
+		isOn := f.decidePolls()
 
 		var poll <-chan time.Time
 		if isOn {
@@ -157,11 +159,24 @@ func (f *Firewall) Close() {
 	_ = f.kernel.Close() // nothing is left to send
 }
 
-// needsPolls reports whether the firewall is on, or has work left.
-func (f *Firewall) needsPolls() bool {
+// decidePolls tells Run whether to poll, and notes that.
+func (f *Firewall) decidePolls() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
+	f.isPolling = f.needsPolls()
+	return f.isPolling
+}
+
+// beginPolls wakes Run if it does not poll, but should. The caller holds f.mu.
+func (f *Firewall) beginPolls() {
+	if !f.isPolling && f.needsPolls() {
+		wake.Signal(f.wake)
+	}
+}
+
+// needsPolls reports whether the firewall is on, or has work left. The caller holds f.mu.
+func (f *Firewall) needsPolls() bool {
 	return f.compiled.running.IsOn() || f.state.Rules.IsOn() || len(f.state.Logins) > 0 || f.err != nil
 }
 
@@ -185,7 +200,6 @@ func (f *Firewall) Finish(round.Snapshot) { f.follow(false) }
 
 func (f *Firewall) follow(isHostChanged bool) {
 	running := f.o.Documents.Current()
-	wasOn := f.needsPolls()
 
 	f.mu.Lock()
 	isChanged := isHostChanged || running != f.compiled.revision
@@ -194,15 +208,13 @@ func (f *Firewall) follow(isHostChanged bool) {
 	if isChanged {
 		_ = f.Sync(context.Background()) // Problems has the error
 	}
-	if !wasOn && f.needsPolls() {
-		wake.Signal(f.wake) // the polls begin
-	}
 }
 
 // Sync makes the table match the running revision or, without one, the saved rules.
 func (f *Firewall) Sync(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	defer f.beginPolls()
 
 	running := f.o.Documents.Current()
 	readErr := f.compile(ctx, running)
