@@ -22,7 +22,7 @@ import (
 const (
 	// busyPause follows a pass that has found jobs to wait for.
 	busyPause = 250 * time.Millisecond
-	// waitingPause follows one that has found waiting units, or has failed.
+	// waitingPause follows one that has failed, or has found units that wait or may lose their drain.
 	waitingPause = 5 * time.Second
 	// resync is the time between two passes over all pods.
 	resync = time.Minute
@@ -62,6 +62,8 @@ type outcome struct {
 	state podState
 	// isBusy says that jobs must end first.
 	isBusy bool
+	// mayLoseDrain says that a running member gets its drain only from the daemon. A crash ends that, and may be too short for the probes.
+	mayLoseDrain bool
 	// waiting are the members that wait for the pod, and resolving those that mount its resolv.conf.
 	waiting, resolving []string
 	// resume and blocked are those of the decision.
@@ -188,7 +190,7 @@ func (o outcome) pause() time.Duration {
 	switch {
 	case o.isBusy:
 		return busyPause
-	case o.err != nil, len(o.waiting) > 0:
+	case o.err != nil, len(o.waiting) > 0, o.mayLoseDrain:
 		return waitingPause
 	}
 	return resync
@@ -209,6 +211,7 @@ func (f *follower) handle(ctx context.Context, m systemd.Manager, netns string, 
 	d := decide(pod, state, seen)
 	o := outcome{state: state, isBusy: d.isBusy, waiting: d.waiting, resume: d.resume, blocked: d.blocked}
 	o.resolving = systemd.Names(pod.Members(), systemd.Unit.MountsResolvConf)
+	o.mayLoseDrain = slices.ContainsFunc(pod.Members(), func(u systemd.Unit) bool { return u.IsServer() && u.IsUp() && !u.AsksForDrain() })
 
 	if d.suspend {
 		stopped, err := m.Suspend(ctx, pod)

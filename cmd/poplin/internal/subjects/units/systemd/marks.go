@@ -8,12 +8,11 @@ import (
 	"time"
 
 	"github.com/coreos/go-systemd/v22/dbus"
+	godbus "github.com/godbus/dbus/v5"
 
 	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/wake"
 )
-
-import godbus "github.com/godbus/dbus/v5"
 
 // A mark is a transient service that does nothing. It is part of its unit, so `systemctl stop` also ends the wait of a unit that does
 // not run. systemd passes no stop on through an inactive unit. So the mark is also part of each unit whose stop would reach its own,

@@ -101,6 +101,9 @@ func (u Unit) IsServer() bool {
 	return strings.HasSuffix(u.Name, ".service") && (u.Text("Type") != "oneshot" || u.Properties["RemainAfterExit"] == true)
 }
 
+// AsksForDrain reports whether the unit's own lines start its drain.
+func (u Unit) AsksForDrain() bool { return slices.Contains(u.List("Wants"), drainUnit(u.Name)) }
+
 // JoinsNamespace reports whether the unit cannot start without a network namespace.
 func (u Unit) JoinsNamespace() bool { return u.Text("NetworkNamespacePath") != "" }
 
