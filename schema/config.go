@@ -41,6 +41,8 @@ type Config struct {
 	Secrets []*Secret
 	// Projects are sorted by namespace and name.
 	Projects []*Project
+	// Expectations are sorted by namespace and name.
+	Expectations []*Expectation `json:",omitempty"`
 	// Unenforced is the number of NetworkPolicy documents that restrict nothing, because of Cluster.NetworkPolicy.
 	// It is 0 if ignoreKinds names the kind.
 	Unenforced int

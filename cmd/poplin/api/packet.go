@@ -59,6 +59,8 @@ type PacketExplanation struct {
 	Node       string    `json:"node"`
 	From       PacketEnd `json:"from"`
 	To         string    `json:"to"`
+	// Reach is the answer for the whole cluster. Steps and Paths are what this node's rules do.
+	Reach *Reach `json:"reach,omitempty"`
 	// Steps are the matching rules that all paths share.
 	Steps []PacketStep `json:"steps"`
 	// Paths are the possible paths, the most likely first.

@@ -15,9 +15,11 @@ type Plan struct {
 	Revision string `json:"revision"`
 	From     string `json:"from,omitempty"`
 	// Consequences are the effects on the cluster, the most important first.
-	Consequences []Consequence      `json:"consequences,omitempty"`
-	Operations   []Operation        `json:"operations"`
-	Summary      reconciler.Summary `json:"summary"`
+	Consequences []Consequence `json:"consequences,omitempty"`
+	// Connections are those that end or begin. Consequences has them in fewer words.
+	Connections []ConnectionChange `json:"connections,omitempty"`
+	Operations  []Operation        `json:"operations"`
+	Summary     reconciler.Summary `json:"summary"`
 	// Errors say what the revision leaves open without asking for that. They fail the plan, although nodes can run it.
 	Errors schema.Diagnostics `json:"errors,omitempty"`
 	// HeldBack says why the revision must be acknowledged first.
