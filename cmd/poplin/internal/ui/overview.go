@@ -125,7 +125,7 @@ func newOverview(s api.Status, alerts api.Alerts, services api.Services, pods []
 		o.UnavailableNames = append(o.UnavailableNames, service.Namespace+"/"+service.Name)
 	}
 
-	all := slices.Concat(alerts.Alerts, alerts.Others)
+	all := ownFaultFirst(s.Node, alerts)
 	for _, a := range all[:min(len(all), maxRows)] {
 		o.Problems = append(o.Problems, Problem{levelOf(a.Problem), a.Problem.Code, a.Problem.What, a.Problem.Remedy, a.Nodes})
 		for i, n := range o.Nodes {

@@ -147,6 +147,28 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
+func TestCutOffComesFirst(t *testing.T) {
+	s := healthy()
+	for i, name := range []string{"b", "c"} {
+		s.Peers[i].State = "failed"
+		report(&s, record.Problem{Code: "peer-failed", Subject: "node " + name, What: name + " does not answer"})
+	}
+	report(&s, record.Problem{Code: "no-endpoints", Subject: "service n/down", What: "n/down is down"})
+	report(&s, record.Problem{Code: "cut-off", Subject: "peers", What: "no answer from b, c"}.WithSeverity())
+
+	o := overviewOf(t, s, api.Services{})
+	want := Verdict{Critical, "This node may be cut off", []string{"no answer from b, c", "n/down is down"}}
+	if diff := cmp.Diff(want, o.Verdict); diff != "" || o.Problems[0].Code != "cut-off" {
+		t.Errorf("the first problem is %s\n%s", o.Problems[0].Code, diff)
+	}
+
+	report(&s, record.Problem{Code: "underlay-down", Subject: "link eth0", What: "eth0 is down"}.WithSeverity())
+	want.Causes = append([]string{"on a: eth0 is down"}, want.Causes...)
+	if diff := cmp.Diff(want, overviewOf(t, s, api.Services{}).Verdict); diff != "" {
+		t.Error(diff)
+	}
+}
+
 func TestUnavailableServices(t *testing.T) {
 	services := api.Services{Total: 9, Unavailable: 1, Services: []api.Service{{Namespace: "n", Name: "down"}, {Namespace: "n", Name: "up"}}}
 	s := healthy()

@@ -76,14 +76,50 @@ func verdictOf(s api.Status, alerts api.Alerts, o Overview) Verdict {
 		return verdictWithoutAlerts(s, o, causes)
 	}
 
-	for _, a := range alerts.Alerts[:min(len(alerts.Alerts), maxCauses)] {
+	named := alerts.Alerts
+	if isCutOff(alerts) { // that problem names the nodes that do not answer
+		v = Verdict{Critical, "This node may be cut off", nil}
+		named = slices.DeleteFunc(ownFaultFirst(s.Node, alerts), func(a api.Alert) bool {
+			return a.Problem.Code == "peer-failed" || !a.Problem.IsAlert() && a.Problem.Code != cutOff
+		})
+	}
+
+	for _, a := range named[:min(len(named), maxCauses)] {
 		v.Causes = append(v.Causes, notify.Describe(a.Problem, a.Nodes))
 	}
-	if more := len(alerts.Alerts) + alerts.Omitted - len(v.Causes); more > 0 {
+	if more := len(named) + alerts.Omitted - len(v.Causes); more > 0 {
 		v.Causes = append(v.Causes, "and "+schema.Plural(more, "more alert"))
 	}
 	v.Causes = append(v.Causes, causes...)
 	return v
+}
+
+// cutOff is the problem of a node that hears less than half of the cluster.
+const cutOff record.ProblemCode = "cut-off"
+
+func isCutOff(alerts api.Alerts) bool {
+	return slices.ContainsFunc(alerts.Others, func(a api.Alert) bool { return a.Problem.Code == cutOff })
+}
+
+// ownFaultFirst returns all problems. If the node is cut off, they begin with its faults that may be the cause, and then with
+// that problem: the other nodes may only seem to have failed.
+func ownFaultFirst(node string, alerts api.Alerts) []api.Alert {
+	all := slices.Concat(alerts.Alerts, alerts.Others)
+	if !isCutOff(alerts) {
+		return all
+	}
+
+	rank := func(a api.Alert) int {
+		switch p := a.Problem; {
+		case slices.Contains(a.Nodes, node) && p.IsAlert() && (p.Code == "relay-unreachable" || p.Explains("overlay-silent")):
+			return 0
+		case p.Code == cutOff:
+			return 1
+		}
+		return 2
+	}
+	slices.SortStableFunc(all, func(a, b api.Alert) int { return rank(a) - rank(b) })
+	return all
 }
 
 // verdictWithoutAlerts says that the cluster works, unless a part of it is changing or unknown.

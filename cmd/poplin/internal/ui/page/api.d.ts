@@ -258,6 +258,7 @@ interface ApiPacketExplanation {
   node: string;
   from: ApiPacketEnd;
   to: string;
+  reach?: ApiReach;
   steps: ApiPacketStep[] | null;
   paths: ApiPacketPath[] | null;
   notes?: string[];
@@ -405,6 +406,19 @@ interface ApiProxy {
   node: string;
   running: boolean;
   uncounted?: string;
+}
+
+interface ApiReach {
+  verdict: string;
+  reason?: string;
+  ways?: ApiReachWay[];
+}
+
+interface ApiReachWay {
+  verdict: string;
+  server?: string;
+  reason?: string;
+  remedy?: string;
 }
 
 interface ApiRevision {
