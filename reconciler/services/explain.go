@@ -39,7 +39,7 @@ type Candidate struct {
 	Reason            string // why it takes connections or not
 }
 
-// Reasons has the reason for each pod of this node that is not ready.
+// Reasons has the reason for pods that are not ready.
 type Reasons map[schema.Name]string
 
 // Explain explains every port of a service in every family, for the node v.Self, which has the addresses underlay.
@@ -208,13 +208,14 @@ func failedReason(node string) string { return node + " has failed" }
 
 // notReadyReason returns the reason why a pod with an address is not ready.
 func (x *explainer) notReadyReason(pod *schema.Pod) string {
+	reason := "not ready"
 	if pod.NodeName != x.live.self {
-		return "not ready, according to " + pod.NodeName
+		reason += ", according to " + pod.NodeName
 	}
 	if why := x.reasons[pod.Meta.Name]; why != "" {
-		return "not ready: " + why
+		reason += ": " + why
 	}
-	return "not ready"
+	return reason
 }
 
 // hasLocalPolicy reports whether some frontends use only endpoints of this node.

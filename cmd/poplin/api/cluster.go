@@ -82,7 +82,7 @@ type ClusterPod struct {
 	HostNetwork bool         `json:"hostNetwork,omitempty"`
 	// Ready is false if the pod's node has failed.
 	Ready bool `json:"ready"`
-	// Reason says why the pod is not ready. Only the pod's own node knows the result of a probe.
+	// Reason says why the pod is not ready.
 	Reason string `json:"reason,omitempty"`
 	// Engine is the container engine, or "" for a pod that a document describes.
 	Engine string `json:"engine,omitempty"`

@@ -47,6 +47,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.filters = &monitor.Filters{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.dockerRules = containers.NewLostRules(t.forward, o.RunDir, o.Log)
 	n.absences = &containers.Absences{Node: o.Node, Docker: n.docker}
+	n.peerReasons = &containers.PeerReasons{Ask: n.gossip.ask, Current: n.currentRound}
 	n.lan = lan.NewServer(n.descriptors, o.DNSRate, o.Log)
 	n.gossip.answer = n.answerPeer
 	n.alerts = alerts.New(alerts.Options{RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, Members: n.gossip.snapshot, Log: o.Log})
@@ -187,7 +188,7 @@ func (n *node) newComponents() []contract.Component {
 		{Problems: n.live.departure.Problems},
 		{Run: resolver.Run, Prepare: resolver.Prepare, Finish: resolver.Finish, Problems: resolver.Problems, Describe: resolver.Describe},
 		n.lan.Component(), // it adds to the resolver's status
-		{Run: readiness.Run, Problems: readiness.Problems, Costly: true},
+		{Run: readiness.Run, Problems: readiness.Problems, Costly: true, Answer: n.peerReasons.Answer},
 	}
 	cluster := []contract.Component{
 		{Run: n.runProbations, Finish: func(round.Snapshot) { n.rollouts.Finish() }},

@@ -55,7 +55,8 @@ func (d *Daemon) ExplainService(ctx context.Context, namespace, name string) (ap
 		return api.ServiceExplanation{}, err
 	}
 
-	e, err := explain.Service(snap, schema.Name{Namespace: namespace, Name: name}, observed.State, counts)
+	facts := explain.ServiceFacts{Observed: observed.State, Counts: counts, PeerReasons: n.peerReasons.Read(ctx, snap)}
+	e, err := explain.Service(snap, schema.Name{Namespace: namespace, Name: name}, facts)
 	if err == nil {
 		n.subjects.addToService(ctx, &e)
 	}

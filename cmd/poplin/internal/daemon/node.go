@@ -35,6 +35,7 @@ type node struct {
 	filters     *monitor.Filters
 	dockerRules *containers.LostRules
 	absences    *containers.Absences
+	peerReasons *containers.PeerReasons
 	subjects    connectedParts
 	resolver    *resolver
 	lan         *lan.Server

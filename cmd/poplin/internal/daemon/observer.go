@@ -23,14 +23,27 @@ func (d *Daemon) Pods(q api.ListQuery) (api.Pods, error) {
 	snap := d.status.snapshot()
 	snap.Inputs.Node = d.o.Node
 
+	n := d.node.Load()
 	labels := map[schema.Name]map[string]string{}
-	if n := d.node.Load(); n != nil && snap.Inputs.Revision != nil {
+	if n != nil && snap.Inputs.Revision != nil {
 		n.live.refresh(&snap)
 		for _, c := range n.engines.Last() {
 			labels[c.PodName()] = c.Labels
 		}
 	}
-	return listing.Pods(snap, labels, q)
+
+	list, err := listing.Pods(snap, labels, q)
+	listing.AddReasons(list.Pods, func() services.Reasons { return n.peerReasons.Read(context.Background(), snap) })
+	return list, err
+}
+
+// currentRound returns the last round, with what gossip and probes have found since.
+func (n *node) currentRound() round.Snapshot {
+	snap := n.status.snapshot()
+	if snap.Inputs.Revision != nil {
+		n.live.refresh(&snap)
+	}
+	return snap
 }
 
 // Services implements api.Backend.
@@ -73,7 +86,7 @@ func (d *Daemon) BriefExplainService(ctx context.Context, namespace, name string
 	if err != nil {
 		return api.ServiceExplanation{}, err
 	}
-	return explain.Service(snap, wanted, reconciler.State{}, counts)
+	return explain.Service(snap, wanted, explain.ServiceFacts{Counts: counts, PeerReasons: n.peerReasons.Read(ctx, snap)})
 }
 
 // answerPeer implements membership.Answerer.

@@ -81,7 +81,7 @@ func TestExplainStaleKernel(t *testing.T) {
 func TestServiceNamesPolicies(t *testing.T) {
 	p := explainerOf(t, roundtest.WithPolicies("enforce", roundtest.IngressPolicy("")), record.Alive)
 	for name, want := range map[string]bool{"web": true, "nobody": false} {
-		e, err := Service(p.Snapshot, schema.Name{Namespace: "default", Name: name}, p.Tables, nil)
+		e, err := Service(p.Snapshot, schema.Name{Namespace: "default", Name: name}, ServiceFacts{Observed: p.Tables})
 		if got := strings.Contains(fmt.Sprint(e.Notes), "NetworkPolicy allows: default/p (all.yaml:"); err != nil || got != want {
 			t.Errorf("%s: %v %v", name, e.Notes, err)
 		}

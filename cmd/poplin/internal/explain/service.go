@@ -3,6 +3,7 @@ package explain
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -24,10 +25,16 @@ import (
 // maxNearMisses is the maximum number of partly matching pods to list.
 const maxNearMisses = 5
 
+// ServiceFacts is what the explanation of a service needs beside a round. All fields are optional.
+type ServiceFacts struct {
+	Observed reconciler.State
+	Counts   map[object.Element]nft.Count
+	// PeerReasons says why pods of other nodes are not ready.
+	PeerReasons services.Reasons
+}
+
 // Service explains a service: its frontends, endpoints and nftables elements.
-func Service(snap round.Snapshot, name schema.Name, observed reconciler.State,
-	counts map[object.Element]nft.Count,
-) (api.ServiceExplanation, error) {
+func Service(snap round.Snapshot, name schema.Name, facts ServiceFacts) (api.ServiceExplanation, error) {
 	c := snap.Inputs.Revision.Config
 	s := lists.Search(c.Services, name)
 	if s == nil {
@@ -37,15 +44,16 @@ func Service(snap round.Snapshot, name schema.Name, observed reconciler.State,
 		APIVersion: api.APIVersion, Kind: "ServiceExplanation", Node: snap.Inputs.Node, Revision: snap.Inputs.Revision.ID,
 		Namespace: name.Namespace, Name: name.Name, Origin: round.OriginOf(snap, s.Place), Type: string(s.Type), Selector: s.Selector,
 		Notes: append(serviceNotes(s), isolationNotes(c, s)...), Ports: []api.ExplainedPort{},
-		Elements: explainedElements(snap.Result.State, observed, name),
+		Elements: explainedElements(snap.Result.State, facts.Observed, name),
 	}
 	reasons := services.Reasons{}
+	maps.Copy(reasons, facts.PeerReasons)
 	for _, p := range snap.Result.View.Self.Pods {
 		reasons[schema.Name{Namespace: p.Namespace, Name: p.Name}] = round.PodStatus(p, snap).Reason
 	}
 	r := services.NewResolverFor(c, s)
 	for _, e := range r.Explain(s, snap.Result.View, snap.Result.Host.Underlay.Addresses, reasons) {
-		out.Ports = append(out.Ports, explainedPort(snap, s, e, counts))
+		out.Ports = append(out.Ports, explainedPort(snap, s, e, facts.Counts))
 	}
 	for _, m := range r.NearMisses(s, len(c.Pods)) {
 		if len(out.NotSelected) < maxNearMisses && mayBeMeant(c, s, m.Pod) {

@@ -60,7 +60,7 @@ func TestExplainService(t *testing.T) {
 		{Family: schema.IPv4, Set: object.SetTraffic, Address: netip.IPv4Unspecified(), Protocol: schema.TCP, Port: 30080}:     {Packets: 7, Bytes: 700},
 		{Family: schema.IPv4, Set: object.SetConnections, Address: netip.IPv4Unspecified(), Protocol: schema.TCP, Port: 30080}: {Packets: 1, Bytes: 60},
 	}
-	got, err := Service(snap, web, observed, counts)
+	got, err := Service(snap, web, ServiceFacts{Observed: observed, Counts: counts})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestExplainServicesWithoutFrontends(t *testing.T) {
 		{Namespace: "default", Name: "outside"}: "DNS alias for example.org",
 		{Namespace: "other", Name: "headless"}:  "headless",
 	} {
-		got, err := Service(snap, name, snap.Result.State, nil)
+		got, err := Service(snap, name, ServiceFacts{Observed: snap.Result.State})
 		if err != nil || len(got.Notes) != 1 || !strings.HasPrefix(got.Notes[0], note) || len(got.Elements) > 0 {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
@@ -111,7 +111,7 @@ func TestExplainSuggestsServices(t *testing.T) {
 		{Namespace: "default", Name: "headless"}: `there is no service default/headless; did you mean "other/headless"?`,
 		{Namespace: "default", Name: "zzzzzz"}:   "there is no service default/zzzzzz",
 	} {
-		_, err := Service(snap, name, snap.Result.State, nil)
+		_, err := Service(snap, name, ServiceFacts{Observed: snap.Result.State})
 		var unknown *api.UnknownError
 		if !errors.As(err, &unknown) || err.Error() != want {
 			t.Errorf("%v, not %s", err, want)

@@ -220,7 +220,7 @@ func BenchmarkPage(b *testing.B) {
 		"services":        func() { Services(snap, api.ListQuery{Limit: 100}) },
 		"services-search": func() { Services(snap, api.ListQuery{Limit: 100, Search: "s77"}) },
 		"explain": func() {
-			_, _ = explain.Service(snap, schema.Name{Namespace: "default", Name: "s77"}, reconciler.State{}, nil)
+			_, _ = explain.Service(snap, schema.Name{Namespace: "default", Name: "s77"}, explain.ServiceFacts{})
 		},
 	} {
 		b.Run(name, func(b *testing.B) {

@@ -5,14 +5,29 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
+
+// unreadyOnPeer is the reason for a pod of which its node has told no more.
+const unreadyOnPeer = "its node reports that it is not ready"
+
+// AddReasons replaces the general reason for pods of other nodes. read is called only if the list has such a pod.
+func AddReasons(list []api.ClusterPod, read func() services.Reasons) {
+	reasons := sync.OnceValue(read)
+	for i, p := range list {
+		if p.Reason == unreadyOnPeer {
+			list[i].Reason = cmp.Or(reasons()[schema.Name{Namespace: p.Namespace, Name: p.Name}], p.Reason)
+		}
+	}
+}
 
 // Pods returns a page of the pods of all nodes. ownLabels has all labels of this node's containers.
 func Pods(snap round.Snapshot, ownLabels map[schema.Name]map[string]string, q api.ListQuery) (api.Pods, error) {
@@ -221,7 +236,7 @@ func (n remoteNode) whyUnready(p pod, published *record.Pod) string {
 	case published == nil:
 		return "its node has not published it"
 	case !published.Ready:
-		return "its node reports that it is not ready"
+		return unreadyOnPeer
 	}
 
 	for _, a := range p.Addresses {
