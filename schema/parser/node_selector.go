@@ -1,7 +1,7 @@
 package parser
 
 import (
-	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
@@ -34,7 +34,7 @@ func (c *podChecker) selectNodes(d *changes, nodes roster) {
 		}
 		doc.selectNodes(candidates)
 		for node, pod := range doc.podsByNode {
-			if name := pod.meta.Name; !formats.IsDNSName(name.Name) || len(name.String()) > maxNamespaceFile {
+			if name := pod.meta.Name; !schema.IsDNSName(name.Name) || len(name.String()) > maxNamespaceFile {
 				c.refuse(doc, "/metadata/name", "the name of the pod on %s is too long: %s", node, name.Name)
 			}
 			if c.selected[pod] = true; !before[pod] {

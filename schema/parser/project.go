@@ -10,7 +10,6 @@ import (
 	"unicode"
 
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -58,7 +57,7 @@ func (c *conversion) project(spec *syntax.Node) *projectDraft {
 		p.Files = append(p.Files, c.pathBelow(at, file, "spec.path", "set spec.path to the common parent of the project's files"))
 	}
 
-	if !formats.IsDNSLabel(c.meta.Name.Name) {
+	if !schema.IsDNSLabel(c.meta.Name.Name) {
 		c.Refuse("/metadata/name", "the name of a Project cannot have a dot, because compose refuses it; use a hyphen")
 	}
 	if p.ComposeName != "" && !composeProjectName().MatchString(p.ComposeName) {

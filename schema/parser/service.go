@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/ingress"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
@@ -66,7 +65,7 @@ func (c *conversion) service(spec *syntax.Node) *serviceDraft {
 		},
 		policy: spec.String("ipFamilyPolicy"),
 	}
-	if !formats.IsDNSLabel(c.meta.Name.Name) {
+	if !schema.IsDNSLabel(c.meta.Name.Name) {
 		c.Refuse("/metadata/name", "%q must be a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", c.meta.Name.Name)
 	}
 	for _, f := range spec.Texts("ipFamilies") {

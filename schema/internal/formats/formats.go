@@ -24,9 +24,6 @@ type Format struct {
 }
 
 var (
-	dnsLabel     = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
-	labelPart    = regexp.MustCompile(`^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$`)
-	portName     = regexp.MustCompile(`^[a-z0-9]([a-z0-9]*(-[a-z0-9]+)*)$`)
 	KindName     = regexp.MustCompile(`^(\*|[A-Z][A-Za-z0-9]*(\.[a-z0-9]([-.a-z0-9]*[a-z0-9])?)?)$`)
 	sysctlName   = regexp.MustCompile(`^[a-z]+([./][a-zA-Z0-9_-]+)+$`)
 	linkName     = regexp.MustCompile(`^[^\s/:%]{1,15}$`)
@@ -43,9 +40,9 @@ func All() map[string]Format {
 	optional := func(f Format) Format {
 		return Format{f.What, func(s string) bool { return s == "" || f.OK(s) }}
 	}
-	label := ok("a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", IsDNSLabel)
-	name := ok("a DNS name (labels of a-z, 0-9 and hyphens that are not at an end, separated by dots, at most 253 characters)", IsDNSName)
-	port := ok("a port name (a-z, 0-9, single hyphens that are not at an end, at least one letter, at most 15 characters) or a number without quotes", isPortName)
+	label := ok("a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", schema.IsDNSLabel)
+	name := ok("a DNS name (labels of a-z, 0-9 and hyphens that are not at an end, separated by dots, at most 253 characters)", schema.IsDNSName)
+	port := ok("a port name (a-z, 0-9, single hyphens that are not at an end, at least one letter, at most 15 characters) or a number without quotes", schema.IsPortName)
 	return map[string]Format{
 		"dns-label":          label,
 		"optional-dns-label": optional(label),
@@ -53,12 +50,12 @@ func All() map[string]Format {
 		"optional-dns-name":  optional(name),
 		"port-name":          port,
 		"optional-port-name": optional(port),
-		"label-key":          ok("a label key (an optional DNS name and /, then at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", isLabelKey),
-		"label-value":        ok("a label value (at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", isLabelValue),
+		"label-key":          ok("a label key (an optional DNS name and /, then at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", schema.IsLabelKey),
+		"label-value":        ok("a label value (at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", schema.IsLabelValue),
 		"cidr":               ok("a range such as 10.244.0.0/16, without host bits", isCIDR),
 		"block":              ok("a range such as 192.0.2.0/24 or 2001:db8::/32", IsBlock),
 		"source-range":       ok("a range such as 192.0.2.0/24 or 2001:db8::/32", isSourceRange),
-		"external-name":      optional(ok(name.What, func(s string) bool { return IsDNSName(strings.TrimSuffix(s, ".")) })),
+		"external-name":      optional(ok(name.What, func(s string) bool { return schema.IsDNSName(strings.TrimSuffix(s, ".")) })),
 		"ip":                 ok("an IP address", IsIP),
 		"optional-ip":        ok("an IP address", func(s string) bool { return s == "" || IsIP(s) }),
 		"ip-list":            ok("one or two IP addresses separated by a comma, one of each family", func(s string) bool { _, ok := ParseIPList(s); return ok }),
@@ -88,15 +85,13 @@ func All() map[string]Format {
 		"url-path":           ok("a path such as /healthz?full=1, without spaces", isURLPath),
 		"header-name":        ok("the name of an HTTP header (A-Z, a-z, 0-9 and -)", headerName.MatchString),
 		"one-line":           ok("one line", func(s string) bool { return !strings.ContainsAny(s, "\n\r\x00") }),
-		"class-name":         ok("a DNS name of at most 63 characters", func(s string) bool { return IsDNSName(s) && isLabelValue(s) }),
+		"class-name":         ok("a DNS name of at most 63 characters", func(s string) bool { return schema.IsDNSName(s) && schema.IsLabelValue(s) }),
 		"http-host":          ok("a DNS name in lower case, or a wildcard such as *.example.com, without a port", IsHTTPHost),
 		"https-url":          ok("a URL that starts with https://, without a user or password", isHTTPSURL),
 		"email-address":      ok("an email address such as admin@example.com", isEmailAddress),
 		"weight":             ok("a whole number from 1 to 100 in quotes", func(s string) bool { return isUpTo(s, 100) }),
 	}
 }
-
-func IsDNSLabel(s string) bool { return len(s) <= 63 && dnsLabel.MatchString(s) }
 
 func isHostPort(s string) bool {
 	if a, err := netip.ParseAddrPort(s); err == nil {
@@ -105,7 +100,7 @@ func isHostPort(s string) bool {
 
 	host, port, _ := strings.Cut(s, ":")
 	isNumeric := strings.Trim(host, "0123456789.") == "" // a mistyped address
-	return IsDNSName(strings.ToLower(strings.TrimSuffix(host, "."))) && !isNumeric &&
+	return schema.IsDNSName(strings.ToLower(strings.TrimSuffix(host, "."))) && !isNumeric &&
 		isUpTo(port, math.MaxUint16)
 }
 
@@ -129,35 +124,8 @@ func SplitNamePort(s string) (string, uint16) {
 // isSearchDomain accepts a trailing or single dot and underscores, like
 // Kubernetes.
 func isSearchDomain(s string) bool {
-	return s == "." || IsDNSName(strings.ReplaceAll(strings.TrimSuffix(s, "."), "_", "x"))
+	return s == "." || schema.IsDNSName(strings.ReplaceAll(strings.TrimSuffix(s, "."), "_", "x"))
 }
-
-func IsDNSName(s string) bool {
-	if len(s) > 253 {
-		return false
-	}
-	for label := range strings.SplitSeq(s, ".") {
-		if !IsDNSLabel(label) {
-			return false
-		}
-	}
-	return true
-}
-
-// isPortName follows RFC 6335 section 5.1, as Kubernetes does.
-func isPortName(s string) bool {
-	return len(s) <= 15 && portName.MatchString(s) && strings.ContainsAny(s, "abcdefghijklmnopqrstuvwxyz")
-}
-
-func isLabelKey(s string) bool {
-	prefix, name, found := strings.Cut(s, "/")
-	if !found {
-		prefix, name = "", s
-	}
-	return (!found || IsDNSName(prefix)) && len(name) <= 63 && labelPart.MatchString(name)
-}
-
-func isLabelValue(s string) bool { return s == "" || len(s) <= 63 && labelPart.MatchString(s) }
 
 // IsIP accepts addresses of either family without zone, and no IPv4-mapped IPv6
 // addresses.
@@ -272,7 +240,7 @@ func isHTTPSURL(s string) bool {
 
 func isEmailAddress(s string) bool {
 	match := emailAddress.FindStringSubmatch(s)
-	return match != nil && IsDNSName(strings.ToLower(match[1]))
+	return match != nil && schema.IsDNSName(strings.ToLower(match[1]))
 }
 
 // Hint returns the end of a message about a text that lacks a format, or "".
@@ -283,7 +251,7 @@ func Hint(format, text string) string {
 	}
 
 	ascii, err := idna.Lookup.ToASCII(name)
-	if err != nil || !IsDNSName(ascii) {
+	if err != nil || !schema.IsDNSName(ascii) {
 		return ""
 	}
 	return "; write it in punycode: " + strings.TrimSuffix(text, name) + ascii
@@ -291,7 +259,7 @@ func Hint(format, text string) string {
 
 // IsHTTPHost accepts a name, or a wildcard for its first label. Like Kubernetes, it accepts no IP address.
 func IsHTTPHost(s string) bool {
-	return len(s) <= 253 && IsDNSName(strings.TrimPrefix(s, "*.")) && !IsIP(s)
+	return len(s) <= 253 && schema.IsDNSName(strings.TrimPrefix(s, "*.")) && !IsIP(s)
 }
 
 // ProbeLocalhost is the only name that the host of a probe can be.

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/internal/formats"
 )
 
 var cookiePath = regexp.MustCompile(`^/[!-:<-~]{0,200}$`) // printable, without a semicolon
@@ -81,7 +80,7 @@ func readCookiePath(value string, cookie *schema.RouteAffinity) error {
 
 func readCookieDomain(value string, cookie *schema.RouteAffinity) error {
 	domain := strings.ToLower(strings.TrimPrefix(value, "."))
-	if !formats.IsDNSName(domain) {
+	if !schema.IsDNSName(domain) {
 		return errors.New("it must be a domain, such as example.com")
 	}
 	cookie.Domain = domain

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/internal/formats"
 )
 
 const maxRealm = 256 // bytes
@@ -31,7 +30,7 @@ func (r *optionReader) readPassword() {
 		r.lack(kind, "has a type that Poplin lacks; write basic, and make the users with `htpasswd -B`")
 	case !hasSecret:
 		r.lack(kind, "needs users; name their Secret in "+nginxPrefix+"auth-secret")
-	case !formats.IsDNSLabel(name.Namespace) || !formats.IsDNSName(name.Name):
+	case !schema.IsDNSLabel(name.Namespace) || !schema.IsDNSName(name.Name):
 		r.lack(secret, "is not the name of a Secret; write NAME or NAMESPACE/NAME")
 	case hasFormat && format.value != "auth-file":
 		r.lack(format, "has a type that Poplin lacks; write auth-file, and put the lines of `htpasswd -B` into the Secret's key auth")

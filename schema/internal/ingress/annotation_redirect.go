@@ -120,7 +120,7 @@ func (d *Document) addWWWRoute(r routeDraft) {
 	if !hasWWW {
 		alias = "www." + r.Host
 	}
-	if !formats.IsDNSName(alias) || formats.IsIP(r.Host) {
+	if !schema.IsDNSName(alias) || formats.IsIP(r.Host) {
 		return
 	}
 

@@ -17,7 +17,6 @@ import (
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/conform"
 	"github.com/poplin-net/poplin/schema/internal/diagnose"
-	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
@@ -244,13 +243,13 @@ func (c *conversion) backend(n *syntax.Node, at syntax.Pointer) schema.RouteBack
 	port := service.Get("port")
 
 	var out schema.RouteBackend
-	if name := service.String("name"); formats.IsDNSLabel(name) {
+	if name := service.String("name"); schema.IsDNSLabel(name) {
 		out.Service = schema.Name{Namespace: c.meta.Namespace, Name: name}
 	}
 	if number := port.Int("number", 0); number == int(uint16(number)) {
 		out.Port.Number = uint16(number)
 	}
-	if name := port.String("name"); formats.IsDNSLabel(name) && out.Port.Number == 0 {
+	if name := port.String("name"); schema.IsDNSLabel(name) && out.Port.Number == 0 {
 		out.Port.Name = name
 	}
 

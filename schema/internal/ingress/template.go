@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // templateVariables maps the variables of nginx to those of a template in schema.RouteOptions.
@@ -94,7 +94,7 @@ func isHostName(host string) bool {
 		address, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
 		return err == nil && address.Is6() && address.Zone() == ""
 	}
-	return formats.IsDNSName(strings.ReplaceAll(strings.TrimSuffix(host, "."), "_", "a"))
+	return schema.IsDNSName(strings.ReplaceAll(strings.TrimSuffix(host, "."), "_", "a"))
 }
 
 func escapeNonASCII(text string) string {

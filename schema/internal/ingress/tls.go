@@ -22,7 +22,7 @@ func (c *conversion) certificates(entries []*syntax.Node, hosts map[string]bool,
 
 	for i, entry := range entries {
 		draft := certificateDraft{at: syntax.Pointer("/spec/tls").Item(i), place: c.place(entry)}
-		if secret := entry.String("secretName"); formats.IsDNSName(secret) {
+		if secret := entry.String("secretName"); schema.IsDNSName(secret) {
 			draft.secret = secret
 		}
 
