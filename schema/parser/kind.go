@@ -47,6 +47,7 @@ var documentKinds = []documentKind{
 	namespaceKind,
 	ingressKind,
 	projectKind,
+	expectationKind,
 	{apiVersion: "v1", name: "List"},
 	{apiVersion: "v1", name: "ServiceList"},
 	{apiVersion: "v1", name: "EndpointsList"},

@@ -15,16 +15,36 @@ func (p *Parser) ParseSaved(files []schema.File) (*schema.Config, schema.Diagnos
 		return config, diagnostics
 	}
 
-	earlier := New()
-	for _, k := range documentKinds {
-		if k.wasForeign {
-			earlier.skipped = append(earlier.skipped, k.name)
+	for _, skipped := range skippableKinds() {
+		if config, warnings := parseWithout(skipped, files, diagnostics); config != nil {
+			return config, warnings
 		}
 	}
+	return nil, diagnostics
+}
+
+// skippableKinds returns each kind that earlier releases ignored alone, and then all of them. So an invalid Expectation
+// does not keep a node from reading its Projects.
+func skippableKinds() [][]string {
+	var choices [][]string
+	var all []string
+	for _, k := range documentKinds {
+		if k.wasForeign {
+			choices = append(choices, []string{k.name})
+			all = append(all, k.name)
+		}
+	}
+	return append(choices, all)
+}
+
+// parseWithout parses a tree as if some kinds were foreign. diagnostics are those of the tree with these kinds.
+func parseWithout(skipped []string, files []schema.File, diagnostics schema.Diagnostics) (*schema.Config, schema.Diagnostics) {
+	earlier := New()
+	earlier.skipped = skipped
 
 	config, warnings := earlier.Parse(files)
 	if config == nil {
-		return nil, diagnostics
+		return nil, nil
 	}
 
 	config.SkippedKinds = earlier.skipped

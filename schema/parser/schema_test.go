@@ -22,6 +22,7 @@ func TestStep(t *testing.T) {
 	for kind, start := range map[string]string{
 		"Cluster": "cluster", "Subnet": "subnet", "Node": "node", "Pod": "pod", "Service": "service", "EndpointSlice": "slice", "Endpoints": "endpoints",
 		"NetworkPolicy": "policy", "Namespace": "namespace", "Ingress": "ingress.ingress", "Project": "project",
+		"Expectation": "expectation",
 	} {
 		var paths []string
 		schemaFields(v.Definition(kind), "", &paths)

@@ -42,8 +42,8 @@ func TestUpdate(t *testing.T) {
 			}
 			if before != nil && got != nil && !cluster {
 				updates++
-				if !keeps(before.Projects, got.Projects) {
-					t.Fatalf("seed %d, step %d: the unchanged Projects are another slice", seed, step)
+				if !keeps(before.Projects, got.Projects) || !keeps(before.Expectations, got.Expectations) {
+					t.Fatalf("seed %d, step %d: the unchanged Projects or Expectations are another slice", seed, step)
 				}
 				if !keeps(before.Nodes, got.Nodes) || !keeps(before.Subnets, got.Subnets) || !keeps(before.Pods, got.Pods) || !keeps(before.Services, got.Services) || !keeps(before.Slices, got.Slices) {
 					t.Fatalf("seed %d, step %d: an unchanged list is another slice", seed, step)
@@ -88,7 +88,7 @@ func (g generator) change(tree map[string]string) (cluster bool) {
 			tree["cluster.yaml"] += "# comment\n"
 			cluster = true
 		case g.IntN(10) == 0:
-			tree["projects.yaml"] = g.projects()
+			tree["projects.yaml"] = g.projects() + g.expectations()
 		case g.IntN(5) == 0:
 			delete(tree, path)
 		case strings.HasPrefix(path, "service"):
@@ -109,6 +109,15 @@ func (g generator) projects() string {
 	for range g.IntN(3) {
 		text += fmt.Sprintf("--- {apiVersion: poplin/v1alpha1, kind: Project, metadata: {name: p%d}, spec: {path: a, %s}}\n",
 			g.IntN(10), g.one("nodeName: node-1", "nodeName: gone", "nodeSelector: {}", "nodeSelector: {disk: ssd}"))
+	}
+	return text
+}
+
+func (g generator) expectations() string {
+	text := ""
+	for range g.IntN(3) {
+		text += fmt.Sprintf("--- {apiVersion: poplin/v1alpha1, kind: Expectation, metadata: {name: e%d}, spec: {to: db, deny: [%s]}}\n",
+			g.IntN(100), g.one("internet", "app=web"))
 	}
 	return text
 }

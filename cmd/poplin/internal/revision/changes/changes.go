@@ -40,6 +40,7 @@ func Between(before, after *schema.Config) []Kind {
 		compare("Ingress", before.Ingresses, after.Ingresses, func(d *schema.Ingress) schema.Name { return d.Meta.Name }),
 		compare("Secret", hide(before.Secrets), hide(after.Secrets), func(d *schema.Secret) schema.Name { return d.Meta.Name }),
 		compare("Project", before.Projects, after.Projects, func(d *schema.Project) schema.Name { return d.Meta.Name }),
+		compare("Expectation", before.Expectations, after.Expectations, func(d *schema.Expectation) schema.Name { return d.Meta.Name }),
 	}
 	all = append(all, policyKinds(before, after)...)
 	return slices.DeleteFunc(all, func(k Kind) bool { return len(k.Added)+len(k.Removed)+len(k.Changed) == 0 })
