@@ -150,6 +150,9 @@ var metadataAddresses = []netip.Prefix{
 	netip.MustParsePrefix("fd00:42::42/128"), netip.MustParsePrefix("fd20:ce::254/128"),
 }
 
+// IsMetadataAddress reports whether an address is that of a cloud's metadata service, which pods may not reach by default.
+func IsMetadataAddress(a netip.Addr) bool { return view.Owns(metadataAddresses, a) }
+
 // guardOutside restricts what hosts outside the cluster reach through this node, and the
 // access of pods to metadata services. Networks in which pods use their own addresses may
 // connect to pods, since replies of a UDP server there look like new connections if they

@@ -108,8 +108,13 @@ type Grant struct {
 
 // Grants returns the rules that allow connections between a pod and a peer in a direction.
 func (r *Rules) Grants(d Direction, pod *schema.Pod, peer End) []Grant {
+	return r.GrantsOf(r.Isolating(d, pod), d, pod, peer)
+}
+
+// GrantsOf is Grants for a caller that has kept the result of Isolating.
+func (r *Rules) GrantsOf(isolating []*schema.NetworkPolicy, d Direction, pod *schema.Pod, peer End) []Grant {
 	var out []Grant
-	for _, p := range r.Isolating(d, pod) {
+	for _, p := range isolating {
 		for i := range d.Of(p).Rules {
 			rule := &d.Of(p).Rules[i]
 			if ports := r.granted(d, p.Namespace, rule, pod, peer); len(ports) > 0 {

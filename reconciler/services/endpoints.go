@@ -14,8 +14,9 @@ type candidate struct {
 	target                      netip.AddrPort
 	weight                      int
 	node                        string
-	local                       bool // on this node
-	sameZone                    bool // in the same zone as this node
+	zone                        string // as written in a slice
+	local                       bool   // on this node
+	sameZone                    bool   // in the same zone as this node
 	ready, serving, terminating bool
 	avoided                     bool // the overlay to it is broken, its node has a fault, or it or its host shuts down
 	stopping                    bool // it is about to stops container
@@ -255,7 +256,7 @@ func (r *Resolver) sliceCandidates(service *schema.Service, s *schema.EndpointSl
 			target: netip.AddrPortFrom(e.Address, port.Port), weight: s.Weight, node: e.NodeName, local: e.NodeName != "" && e.NodeName == r.live.self,
 			sameZone: zone != "" && zone == r.live.get(r.live.self).zone,
 			ready:    e.Ready, serving: e.Serving, terminating: e.Terminating,
-			slice: s, hostname: e.Hostname,
+			slice: s, hostname: e.Hostname, zone: e.Zone,
 		}
 
 		if c.failure = probeFailure(r.failed, s, e); c.failure != "" {

@@ -211,7 +211,7 @@ func (s *search) follow(r *Route, target string) []*Route {
 		return isUnknown || !r.listed.Options.HasLoginsOf(guard.listed.Options)
 	}
 
-	for _, path := range r.sources(target) {
+	for _, path := range r.Sources(target) {
 		if table.Find(host, path) != r {
 			continue
 		}

@@ -66,8 +66,8 @@ func (r *Route) commonTargets(guard *Route) (targets []string) {
 	return targets
 }
 
-// sources returns paths that the route turns into a target. If it finds none for a target in the image, typical paths stand in.
-func (r *Route) sources(target string) []string {
+// Sources returns paths that the route turns into a target. If it finds none for a target in the image, typical paths stand in.
+func (r *Route) Sources(target string) []string {
 	if !r.image.has(target) {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	firewallrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	firewallview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
@@ -49,8 +50,13 @@ var list = []subject{
 // Guards is what the subjects add to the decision about a revision.
 var Guards guard.Subjects = lists.Map(list, func(s subject) guard.Rules { return s.guards })
 
+// Firewalls gives package reach the firewalls of the hosts.
+var Firewalls reach.Firewalls = firewallrules.FilterOf
+
 // Plans is what the subjects add to plans.
-var Plans = consequence.Subjects{Rules: lists.Map(list, func(s subject) consequence.Rules { return s.plan }), Guards: Guards}
+var Plans = consequence.Subjects{
+	Rules: lists.Map(list, func(s subject) consequence.Rules { return s.plan }), Guards: Guards, Firewalls: Firewalls,
+}
 
 // Views returns the subjects' parts of `poplin status`, in the order of the help text.
 func Views() []display.View {

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -37,6 +38,8 @@ type Subjects struct {
 	Rules []Rules
 	// Guards let a plan decide about a revision as a node does.
 	Guards guard.Subjects
+	// Firewalls lets it follow connections.
+	Firewalls reach.Firewalls
 }
 
 // Projects describes the Projects of a change, with what their compose files publish.

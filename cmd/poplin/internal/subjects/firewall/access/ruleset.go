@@ -192,7 +192,7 @@ func (r Ruleset) checkHost(p Packet) Verdict {
 // checkGrants returns the verdict of the grants that reach at least as far as the destination of a packet.
 func (r Ruleset) checkGrants(p Packet, needed Reach) Verdict {
 	for _, g := range r.Grants {
-		if g.Reach() >= needed && g.Opens(p.Protocol, p.Destination) && r.admits(g, p) {
+		if g.Reach() >= needed && g.Opens(p.Protocol, p.Destination) && r.Admits(g, p) {
 			return Verdict{Passes: true, Rule: g.String()}
 		}
 	}
@@ -209,7 +209,8 @@ func (r Ruleset) Restricts(protocol schema.Protocol, to netip.AddrPort) bool {
 	return slices.ContainsFunc(r.Grants, func(g Grant) bool { return g.IsForNobody() && len(g.To) > 0 && g.Opens(protocol, to) })
 }
 
-func (r Ruleset) admits(g Grant, p Packet) bool {
+// Admits reports whether a grant is for the sender of a packet.
+func (r Ruleset) Admits(g Grant, p Packet) bool {
 	contains := func(prefix netip.Prefix) bool { return prefix.Contains(p.Source.Addr()) }
 	isSender := g.Everybody || slices.ContainsFunc(g.From, contains) || (g.FromNodes && slices.ContainsFunc(r.Nodes, contains))
 

@@ -1,0 +1,206 @@
+package reach
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/reconciler/policy"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
+)
+
+// send follows a packet whose destination the node of its sender has not translated.
+func (p packet) send(e endpoint) Answer {
+	switch {
+	case len(e.address) == 0 || len(p.from.address) == 0:
+		return p.stop(result(api.Fails, Missing, "pods have no %s addresses", p.family))
+	case p.at == nil && e.isInPodRanges():
+		p.Server = p.serverOf(e)
+		return p.enter(func(p packet) Answer { return p.deliver(e) })
+	case e.host != nil && (p.at == nil || p.at == e.host):
+		return p.arrive(e)
+	}
+	return p.deliver(e)
+}
+
+// enter follows a packet that an outside host routes to the pod or service ranges. It may use any node as its router.
+func (p packet) enter(next func(packet) Answer) Answer {
+	cluster := p.config.Cluster
+	if cluster.Masquerade.Enabled {
+		if p.isIn(p.from.address, slices.Concat(cluster.ClientCIDRs, cluster.Masquerade.Exclude)) != api.Passes {
+			c := result(api.Fails, Guard, "%s is outside of the cluster, and not in its clientCIDRs (%s)", p.from, cluster.Place)
+			return p.stop(c)
+		}
+		p = p.meets(result(api.Passes, NoCause, "the Cluster lets %s route to pods (%s)", p.from, cluster.Place))
+	} else {
+		p = p.meets(result(api.Passes, NoCause, "without masquerading, the Cluster lets all hosts route to pods (%s)", cluster.Place))
+	}
+	return p.atAnyNode("the node through which the client routes", next)
+}
+
+// atAnyNode follows a packet from each node that may get it.
+func (p packet) atAnyNode(circumstance string, next func(packet) Answer) Answer {
+	cases := lists.Map(p.managedNodes(), func(host *node) Answer {
+		p.at = host
+		return next(p)
+	})
+	if len(cases) == 0 {
+		return p.stop(result(api.Fails, Missing, "the cluster has no node"))
+	}
+	return either(circumstance, cases...)
+}
+
+// deliver follows a packet from the node that has it to an endpoint.
+func (p packet) deliver(e endpoint) Answer {
+	p.Server = p.serverOf(e)
+
+	if client := p.from.pod; client != nil && p.isFresh {
+		if e.pod == client && !client.isStandIn() {
+			p.seen = p.from
+			return Answer{p.meets(p.checkListener(e)).Way} // a pod always reaches itself
+		}
+		if client.IsClient() && (e.pod == nil || e.host != nil) {
+			return p.stop(result(api.Fails, Guard, "%s is a WireGuard client, which reaches only pods and DNS", client.Meta.Name))
+		}
+		p = p.meets(p.checkPolicy(policy.Egress, client, e.asPeer(), port{p.protocol, e.port}))
+	}
+
+	switch {
+	case e.host != nil && e.host == p.at:
+		return p.reachHost(e)
+	case e.host != nil:
+		return p.leave(e).arrive(e)
+	case e.pod != nil && e.pod.node == nil && !(p.from.pod != nil && p.isFresh):
+		return either("the node of "+e.pod.Meta.Name.String(), p.reachPod(e), p.leave(e).reachPod(e))
+	case e.pod != nil && e.pod.node != p.at:
+		return p.leave(e).reachPod(e)
+	case e.pod != nil:
+		return p.reachPod(e)
+	}
+	return p.reachOther(e)
+}
+
+// leave returns the packet as the next node gets it. A pod keeps its address within the pod ranges. All others get one
+// of this node, so that the replies come back to it.
+func (p packet) leave(e endpoint) packet {
+	isOwn, host := p.isFresh, p.at
+	p.isFresh = false
+
+	tunnel, gateway := p.innerAddresses(host, p.family)
+	underlay := underlayAddress(host, p.family)
+	from := sender{node: host, isInner: true, replaces: !isOwn || p.from.pod != nil, address: tunnel}
+
+	switch overlay := p.config.Cluster.Overlay; {
+	case isOwn && p.from.pod != nil && (e.isInPodRanges() || !p.masquerades(p.from.pod, e)):
+		return p
+	case !e.isInPodRanges():
+		from.isInner, from.address = false, underlay
+	case !isOwn:
+	case p.translations > 0: // the route to the service range has chosen the source
+		from.address = slices.Compact(slices.Concat(tunnel, gateway))
+	case overlay.Backend == schema.BackendHostGW || overlay.Backend == schema.BackendNone:
+		from.isInner, from.address = false, underlay
+	case overlay.DirectRouting:
+		from.address = slices.Concat(tunnel, underlay)
+	}
+
+	p.from = from
+	return p
+}
+
+// masquerades reports whether a pod has the address of its node at an endpoint outside of the pod ranges.
+func (p packet) masquerades(client *pod, e endpoint) bool {
+	settings := p.config.Cluster.Masquerade
+	isOn := settings.Enabled
+	for _, s := range p.config.Subnets {
+		if s.Meta.Name.Name == client.Subnet || p.isIn(p.from.address, s.CIDRs) == api.Passes {
+			isOn = s.Masquerade
+		}
+	}
+	return isOn && p.isIn(e.address, settings.Exclude) != api.Passes
+}
+
+// arrive follows a packet to a port of a node, which may be a frontend.
+func (p packet) arrive(e endpoint) Answer {
+	isLocal := p.isFresh && p.at == e.host
+	p.at = e.host
+
+	switch {
+	case e.host.hasFailed:
+		return p.stop(result(api.Fails, Missing, "node %s is down", e.host.name))
+	case e.host.isExternal:
+		p.Server = p.serverOf(e)
+		return p.stop(result(api.Unknown, Elsewhere, "%s is an external node, whose rules Poplin does not know", e.host.name))
+	case len(e.host.addresses) > 0 && !e.isInner && !ofFamily(e.host.addresses, p.family).IsValid():
+		return p.stop(result(api.Unknown, Elsewhere, "the cluster knows no %s address of %s", p.family, e.host.name))
+	}
+
+	if !isLocal {
+		p = p.meets(p.checkFirewall(e.host, p.arrival(e)))
+	}
+	if answer := p.nodeFrontend(e); answer != nil {
+		return answer
+	}
+	if isLocal {
+		return p.deliver(e)
+	}
+	return p.reachHost(e)
+}
+
+// reachHost ends the way at a program of the host that has the packet.
+func (p packet) reachHost(e endpoint) Answer {
+	p.Server, p.seen = p.serverOf(e), p.from
+	if p.isFresh && p.from.pod != nil && p.translations == 0 {
+		p = p.meets(p.checkFirewall(e.host, p.arrival(e)))
+	}
+
+	// A pod in a new namespace has no policy, and the firewall takes it for its node.
+	isOwnHost := p.isFresh && p.from.pod == nil
+	p.IsUnstoppable = isOwnHost || p.isFuture && (p.isFresh || p.from.pod == nil && p.translations == 0)
+	return p.stop(p.checkListener(e))
+}
+
+// reachPod ends the way at a pod, on the pod's node.
+func (p packet) reachPod(e endpoint) Answer {
+	if host := e.pod.node; host != nil && host.hasFailed {
+		return p.stop(result(api.Fails, Missing, "node %s of %s is down", host.name, e.pod.Meta.Name))
+	}
+
+	if p.isFresh && p.from.pod == nil {
+		_, p.from.address = p.innerAddresses(p.at, p.family)
+		p.from.isInner, p.IsUnstoppable = true, true
+		if len(p.policiesOf(e.pod, policy.Ingress)) > 0 {
+			p = p.meets(result(api.Passes, NoCause, "a node always reaches its own pods"))
+		}
+	} else {
+		p = p.meets(p.checkPolicy(policy.Ingress, e.pod, p.from.asPeer(), port{p.protocol, e.port}))
+	}
+
+	p.seen = p.from
+	return p.stop(p.checkListener(e))
+}
+
+// reachOther ends the way at an address that is neither that of a known pod nor that of a node.
+func (p packet) reachOther(e endpoint) Answer {
+	a := e.address.exact()
+	p.seen = p.from
+
+	switch host := cmp.Or(e.gateway, p.subnetOwner(a)); {
+	case host != nil && host.hasFailed:
+		return p.stop(result(api.Fails, Missing, "node %s is down", host.name))
+	case !e.isInner:
+		p.IsUnstoppable = p.translations == 0 && (p.from.pod == nil || p.isFuture)
+		return p.stop(result(api.Passes, NoCause, "%s is outside of the cluster, and may have rules of its own", a))
+	case host != nil && host.isExternal:
+		return p.stop(result(api.Unknown, Elsewhere, "%s is behind the external node %s", a, host.name))
+	case p.isFresh && p.from.pod == nil && (host == nil || host == p.at):
+	case p.config.PolicyMode() == schema.PolicyEnforce && p.rules.Closes(policy.Ingress):
+		return p.stop(result(api.Fails, Guard, "no pod is known at %s, and such addresses are closed while a policy isolates pods", a))
+	}
+
+	if p.translations > 0 {
+		return Answer{p.Way}
+	}
+	return p.stop(result(api.Unknown, Elsewhere, "no pod is known at %s", a))
+}

@@ -1,0 +1,312 @@
+package reach
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
+)
+
+// Kind is the kind of an address that leads to a server.
+type Kind int
+
+// The kinds.
+const (
+	OwnAddress Kind = iota // of the pod, the host or the outside machine
+	ClusterIP
+	NodePort
+	HostPort
+	PublicAddress // of a load balancer, or an external IP
+)
+
+// entrance is an address and port that leads to a server. A node port stands for that of each node.
+type entrance struct {
+	kind   Kind
+	target Target
+	// service and port are set for the frontends of a Service.
+	service *schema.Service
+	port    schema.ServicePort
+}
+
+// frontendsOf returns the entrances of one port of a Service.
+func frontendsOf(s *schema.Service, p schema.ServicePort) []entrance {
+	frontend := func(kind Kind, t Target, number uint16) entrance {
+		t.Protocol, t.Port = p.Protocol, number
+		return entrance{kind, t, s, p}
+	}
+
+	out := []entrance{frontend(ClusterIP, Target{Service: s.Meta.Name}, p.Port)}
+	if p.NodePort != 0 {
+		out = append(out, frontend(NodePort, Target{}, p.NodePort))
+	}
+	for _, a := range lists.AppendNew(slices.Clone(s.LoadBalancerIPs), s.ExternalIPs...) {
+		out = append(out, frontend(PublicAddress, Target{Address: a}, p.Port))
+	}
+	return out
+}
+
+// hostPortOf returns the entrance of a pod's host port.
+func hostPortOf(p *schema.Pod, h schema.HostPort) entrance {
+	return entrance{kind: HostPort, target: Target{Node: p.NodeName, Protocol: h.Protocol, Port: h.Port}}
+}
+
+// targetsAt returns what clients dial at an entrance.
+func (n *Network) targetsAt(e entrance) []Target {
+	if e.kind != NodePort {
+		return []Target{e.target}
+	}
+	return lists.Map(n.managedNodes(), func(host *node) Target {
+		e.target.Node = host.name
+		return e.target
+	})
+}
+
+// PublicTargets returns where hosts outside of the cluster reach a port of a Service: its public addresses, or else its
+// node ports. It is empty if the Service has neither.
+func (n *Network) PublicTargets(s *schema.Service, p schema.ServicePort) (out []Target) {
+	all := frontendsOf(s, p)
+	for _, kind := range []Kind{PublicAddress, NodePort} {
+		for _, e := range all {
+			if e.kind == kind {
+				out = append(out, n.targetsAt(e)...)
+			}
+		}
+		if len(out) > 0 {
+			break
+		}
+	}
+	return out
+}
+
+// serversOf returns the endpoints of a port of a Service, ready or not.
+func (n *Network) serversOf(s *schema.Service, port schema.ServicePort) (out []Server) {
+	for _, family := range s.Families {
+		p := packet{Network: n, protocol: port.Protocol, family: family}
+		for _, t := range n.endpointsOf(s, port, family, nil).All {
+			out = append(out, p.serverOf(p.endpointOf(t)))
+		}
+	}
+	return out
+}
+
+// entrancesOf returns the entrances that lead to a server, other than routes.
+func (n *Network) entrancesOf(server Server) []entrance {
+	if n.ways == nil {
+		n.indexWays()
+	}
+
+	own := Target{Pod: server.Pod, Node: server.Node, Address: server.Address, Protocol: server.Protocol, Port: server.Port}
+	return append([]entrance{{kind: OwnAddress, target: own}}, n.ways[server]...)
+}
+
+func (n *Network) indexWays() {
+	n.ways = map[Server][]entrance{}
+	for _, p := range n.config.Pods {
+		for _, h := range p.HostPorts {
+			server := Server{Pod: p.Meta.Name, Protocol: h.Protocol, Port: h.ContainerPort}
+			n.ways[server] = append(n.ways[server], hostPortOf(p, h))
+		}
+	}
+
+	for _, s := range n.config.Services {
+		for _, port := range s.Ports {
+			frontends := frontendsOf(s, port)
+			for _, server := range n.serversOf(s, port) {
+				if known := n.ways[server]; len(known) == 0 || known[len(known)-1] != frontends[len(frontends)-1] {
+					n.ways[server] = append(known, frontends...)
+				}
+			}
+		}
+	}
+}
+
+// Servers returns the servers to which a target may lead, whoever the client is. With a URL, path is what they get.
+func (n *Network) Servers(t Target) (out []Server, path string) {
+	if t.URL.Path != "" {
+		route := n.RouteOf(t.URL)
+		if route == nil || route.Options.Location != nil {
+			return nil, ""
+		}
+
+		if s, port := n.backendOf(route.Backend); port.Port != 0 {
+			out = n.serversOf(s, port)
+		}
+		return lists.AppendNew(nil, out...), n.webIndex().compiled[route].Target(t.URL.Path)
+	}
+
+	// A host dials its own ports, and the addresses of all Services, without a check that would end the way early.
+	for _, host := range n.managedNodes() {
+		if t.Node != "" && host.name != t.Node {
+			continue
+		}
+
+		for _, w := range n.Ask(Client{Node: host.name}, t) {
+			if w.Server != (Server{}) {
+				out = lists.AppendNew(out, w.Server)
+			}
+		}
+	}
+	return out, ""
+}
+
+// WaysTo returns everything that a client can dial to get to a server, now or after a failover. With a path, it has only
+// those URLs that lead to that path of the server.
+func (n *Network) WaysTo(server Server, path string) []Target {
+	out := n.dialedFor(server, map[Server]bool{})
+
+	for _, e := range n.entrancesOf(server) {
+		if e.kind != ClusterIP {
+			continue
+		}
+
+		for _, r := range n.config.Routes {
+			if s, port := n.backendOf(r.Backend); s == e.service && port == e.port && r.Options.Location == nil {
+				out = append(out, n.requestsFor(r, path)...)
+			}
+		}
+	}
+	return out
+}
+
+// dialedFor returns the addresses and ports that lead to a server, in each family and through each node.
+func (n *Network) dialedFor(server Server, visited map[Server]bool) (out []Target) {
+	visited[server] = true
+
+	for _, e := range n.entrancesOf(server) {
+		for _, t := range n.targetsAt(e) {
+			out = append(out, n.variantsOf(t)...)
+
+			// The port of a node may itself be the endpoint of an EndpointSlice.
+			if next := (Server{Node: t.Node, Protocol: t.Protocol, Port: t.Port}); t.Node != "" && !visited[next] && n.ways[next] != nil {
+				out = append(out, n.dialedFor(next, visited)...)
+			}
+		}
+	}
+	return out
+}
+
+// variantsOf returns a target in each family, at each address of its node, and on each node that may announce it.
+func (n *Network) variantsOf(t Target) (out []Target) {
+	if t.Address.IsValid() {
+		out = []Target{t}
+		isAnnounced := func(s *schema.Service) bool { return slices.Contains(s.PoolIPs, t.Address) }
+		if slices.ContainsFunc(n.ownerIndex().services[t.Address], isAnnounced) {
+			for _, host := range n.managedNodes() {
+				t.Via = host.name
+				out = append(out, t)
+			}
+		}
+		return out
+	}
+
+	families := n.families()
+	if host := n.node(t.Node); host != nil {
+		families = lists.AppendNew(families, lists.Map(host.addresses, schema.FamilyOf)...)
+		for _, h := range n.hostPortsOf(host)[port{t.Protocol, t.Port}] {
+			if h.HasAddress() {
+				out = append(out, Target{Address: h.Address, Via: host.name, Protocol: t.Protocol, Port: t.Port})
+			}
+		}
+	}
+
+	for _, t.Family = range families {
+		t.IsInner = false
+		out = append(out, t)
+		if t.IsInner = true; t.Node != "" {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// requestsFor returns the requests that a route may send to a path of its backend, or to any, at each entrance of its proxies.
+func (n *Network) requestsFor(r *schema.Route, path string) (out []Target) {
+	compiled := n.webIndex().compiled[r]
+	u := n.ExampleURL(r)
+
+	paths := lists.AppendNew([]string{u.Path}, lists.Map(compiled.Examples(), printablePath)...)
+	if path != "" {
+		paths = compiled.Sources(path)
+	}
+
+	for _, proxy := range n.webIndex().proxies[r.Class] {
+		for _, number := range []uint16{ingress.HTTPSPort, ingress.HTTPPort} {
+			u.TLS = number == ingress.HTTPSPort
+			for _, t := range n.dialedFor(Server{Pod: proxy.Meta.Name, Protocol: schema.TCP, Port: number}, map[Server]bool{}) {
+				for _, u.Path = range paths {
+					t.URL = u
+					out = append(out, t)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// Outsiders cuts a range of addresses into the pieces that the documents tell apart, and leaves out those of the cluster.
+// Any address of a piece gets the same answers as all others.
+func (n *Network) Outsiders(whole netip.Prefix, moreCuts ...netip.Prefix) []schema.AddrRange {
+	own := n.innerRanges()
+	for _, host := range n.nodes {
+		for _, a := range host.addresses {
+			own = append(own, exactly(a)...)
+		}
+	}
+	own = schema.Outermost(append(own, unusable...))
+
+	pieces := split(schema.RangeOf(whole), slices.Concat(own, n.clientRanges(), moreCuts))
+	return slices.DeleteFunc(pieces, func(r schema.AddrRange) bool {
+		i, found := slices.BinarySearchFunc(own, r.First, func(p netip.Prefix, a netip.Addr) int { return p.Addr().Compare(a) })
+		return found || i > 0 && own[i-1].Contains(r.First)
+	})
+}
+
+// unusable has the ranges from which no other host sends.
+var unusable = lists.Map([]string{"0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3", "::/3", "ff00::/8"}, netip.MustParsePrefix)
+
+// clientRanges returns all ranges by which a document tells clients apart.
+func (n *Network) clientRanges() []netip.Prefix {
+	c := n.config
+	out := slices.Concat(c.Cluster.ClientCIDRs, c.Cluster.Masquerade.Exclude)
+
+	addFirewall := func(f schema.Firewall) {
+		for _, e := range f.Allow {
+			out = append(out, e.From...)
+		}
+	}
+	addFirewall(c.Cluster.Firewall)
+	for _, document := range c.Nodes {
+		addFirewall(document.Firewall)
+	}
+	out = slices.Concat(out, c.Cluster.Metrics.AllowFrom, c.Cluster.Gossip.AllowedCIDRs)
+
+	for _, p := range c.Policies {
+		out = appendBlocks(out, p.Ingress.Rules)
+	}
+	for _, s := range c.Services {
+		out = append(out, s.SourceRanges...)
+	}
+	for _, r := range c.Routes {
+		out = append(append(out, r.Allow...), r.Deny...)
+	}
+	for _, class := range c.Cluster.Ingress.Classes {
+		out = append(out, class.TrustedProxies...)
+	}
+	return out
+}
+
+// Covers reports whether the address of a pod or a node is in a range.
+func (n *Network) Covers(r netip.Prefix, c Client) api.Verdict {
+	family := schema.FamilyOf(r.Addr())
+	switch client, host := n.locate(c); {
+	case client != nil:
+		return n.isIn(n.podAddress(client, family), []netip.Prefix{r})
+	case host != nil && len(host.addresses) > 0 && !ofFamily(host.addresses, family).IsValid():
+		return api.Fails
+	default:
+		return n.isIn(underlayAddress(host, family), []netip.Prefix{r})
+	}
+}
