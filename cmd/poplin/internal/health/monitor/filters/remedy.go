@@ -46,6 +46,9 @@ const (
 	firewalldPort  = "firewall-cmd --add-port=PORT/PROTOCOL && firewall-cmd --permanent --add-port=PORT/PROTOCOL"
 )
 
+const dockerBackendRemedy = `Docker's firewall backend nftables closes docker0 to other nodes: set "firewall-backend": "iptables" in ` +
+	"/etc/docker/daemon.json, or remove spec.dockerBridge from the Cluster and use the network poplin"
+
 // Remedy returns the commands that make a chain accept packets, or "" if there
 // are none. They match pods by address rather than by link, because connections
 // to a node port may enter and leave through the underlay link.
@@ -53,8 +56,7 @@ func Remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Pref
 	commands, chain := nftCommands, text.Command("%s", f.Chain)
 	switch {
 	case f.Table == "docker-bridges": // Docker rewrites these chains with each container
-		return `Docker's firewall backend nftables closes docker0 to other nodes: set "firewall-backend": "iptables" in ` +
-			"/etc/docker/daemon.json, or remove spec.dockerBridge from the Cluster and use the network poplin"
+		return dockerBackendRemedy
 	case f.Table == "firewalld":
 		commands = firewalldCommands
 	case f.Table == "raw" && f.Family != "inet" && f.Chain == "PREROUTING":
