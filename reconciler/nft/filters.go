@@ -1,9 +1,12 @@
 package nft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -11,6 +14,8 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Filters are the base chains of other programs, such as firewalls and
@@ -38,7 +43,7 @@ func (t *Target) OtherChanges() (uint64, error) {
 // Filters lists other programs' base chains. The caller must close the result.
 func (t *Target) Filters() (*Filters, error) {
 	return openFilters(t.netns, func(c *nftables.Chain) bool {
-		return c.Type == nftables.ChainTypeFilter && c.Table.Name != object.TableName && c.Table.Name != FirewallTable
+		return c.Table.Name != object.TableName && c.Table.Name != FirewallTable
 	})
 }
 
@@ -64,12 +69,47 @@ func (f *Filters) Close() error { return f.conn.CloseLasting() }
 // some ports may drop the packet.
 func (f *Filters) Drops(p ruleset.Packet, path ruleset.Path) []ruleset.Filtered {
 	var out []ruleset.Filtered
-	for _, base := range f.bases {
+	for _, base := range f.ofType(nftables.ChainTypeFilter) {
 		if dropped, drops := ruleset.EvaluateFilter(f, base, p, path); drops {
 			out = append(out, dropped)
 		}
 	}
 	return out
+}
+
+// TraceDrops is Drops for one particular packet, on all hooks; see ruleset.TraceFilter.
+func (f *Filters) TraceDrops(p ruleset.Packet, path ruleset.Path) []ruleset.Filtered {
+	var out []ruleset.Filtered
+	for _, base := range slices.Concat(f.ofType(nftables.ChainTypeFilter), f.ofType(nftables.ChainTypeRoute)) {
+		if dropped, drops := ruleset.TraceFilter(f, base, p, path); drops {
+			out = append(out, dropped)
+		}
+	}
+	return out
+}
+
+// Translation returns the first chain on a hook that translates a packet or may translate it; see ruleset.TraceTranslation.
+func (f *Filters) Translation(hook string, p ruleset.Packet, path ruleset.Path) (_ ruleset.Translation, found bool) {
+	bases := f.ofType(nftables.ChainTypeNAT)
+	slices.SortStableFunc(bases, func(a, b *nftables.Chain) int { return cmp.Compare(*a.Priority, *b.Priority) })
+
+	for _, base := range bases {
+		if t, translates := ruleset.TraceTranslation(f, base, p, path); translates && t.Hook == hook {
+			return t, true
+		}
+	}
+	return ruleset.Translation{}, false
+}
+
+// ofType returns the base chains of a type in the tables for IP.
+func (f *Filters) ofType(t nftables.ChainType) []*nftables.Chain {
+	return lists.Filter(f.bases, func(c *nftables.Chain) bool { return c.Type == t && natFamilies[c.Table.Family] != "" })
+}
+
+// LegacyTables returns the tables of iptables-legacy for a family in the current network namespace. Filters cannot read them.
+func LegacyTables(family schema.Family) []string {
+	names, _ := os.ReadFile("/proc/net/" + family.NFT() + "_tables_names") // the file exists only with the module
+	return slices.Sorted(strings.FieldsSeq(string(names)))
 }
 
 // Rules returns the rules of a chain. It caches them.

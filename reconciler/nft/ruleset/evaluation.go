@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"net/netip"
 
 	"github.com/google/nftables"
@@ -118,11 +119,21 @@ var hookNames = [...]string{unix.NF_INET_PRE_ROUTING: "prerouting", unix.NF_INET
 func (e *evaluation) runHook(number *nftables.ChainHook) (dropped bool, err error) {
 	e.hook = hookNames[*number]
 	for _, c := range e.rules.baseChains(*number) {
+		// The kernel runs all chains of the type nat at one priority, until one translates the packet.
+		if c.Hook.Kind == nftables.ChainTypeNAT && e.hook == e.rules.foreign.Hook {
+			if e.translateForeign(*c.Hook.Priority); e.path.Foreign {
+				continue
+			}
+		} else if *c.Hook.Priority > *nftables.ChainPriorityNATDest {
+			e.translateForeign(math.MaxInt32)
+		}
+
 		v, err := e.runChain(c.Name, 0)
 		if err != nil || v == verdictDrop {
 			return true, err
 		}
 	}
+	e.translateForeign(math.MaxInt32)
 	return false, nil
 }
 

@@ -20,10 +20,12 @@ import (
 // Filtered is another program's base chain that drops a packet or may drop it.
 type Filtered struct {
 	Family, Table, Chain string
-	Hook                 string // prerouting, input, forward
+	Hook                 string // prerouting, input, forward, output, postrouting
 	// Certain is false if dropping depends on something unknown, such as a
 	// packet mark.
 	Certain bool
+	// IsEarly says that the chain runs before the destination is translated. Only TraceFilter sets it.
+	IsEarly bool
 	// Cause is "policy drop", or "chain NAME" for a rule in that chain.
 	Cause string
 	// Visited lists the chains that the packet reaches.
@@ -54,19 +56,30 @@ func EvaluateFilter(foreign ForeignRules, base *nftables.Chain, p Packet, path P
 		path = Path{Destination: p.Destination, Translated: path.Translated, Hop: Hop{Local: path.Hop.Local}}
 	}
 
-	own := schema.FamilyOf(p.Source)
-	name, known := map[nftables.TableFamily]string{KernelFamily(own): own.NFT(), nftables.TableFamilyINet: "inet"}[base.Table.Family]
-	if !known || *base.Hooknum != hook {
+	if *base.Hooknum != hook {
 		return out, false
 	}
 	walk := newFilterWalk(foreign, base.Table, p, path)
 	walk.isRaw = isRaw
-	exit := walk.chain(base.Name, 0)
-	if exit&returns != 0 && *base.Policy == nftables.ChainPolicyDrop {
-		exit, walk.cause = exit&^returns|drops, "policy drop"
+	out, exit := walk.base(base)
+	out.Certain = exit == drops
+	return out, exit&drops != 0
+}
+
+// base evaluates a base chain with its policy. A table of another family accepts the packet.
+func (w *filterWalk) base(base *nftables.Chain) (Filtered, exits) {
+	own := w.rules.family
+	name, known := map[nftables.TableFamily]string{KernelFamily(own): own.NFT(), nftables.TableFamilyINet: "inet"}[base.Table.Family]
+	if !known {
+		return Filtered{}, accepts
 	}
-	return Filtered{Family: name, Table: base.Table.Name, Chain: base.Name, Hook: hookNames[hook],
-		Certain: exit == drops, Cause: walk.cause, Visited: slices.Sorted(maps.Keys(walk.exits))}, exit&drops != 0
+
+	exit := w.chain(base.Name, 0)
+	if exit&returns != 0 && *base.Policy == nftables.ChainPolicyDrop {
+		exit, w.cause = exit&^returns|drops, "policy drop"
+	}
+	return Filtered{Family: name, Table: base.Table.Name, Chain: base.Name, Hook: hookNames[*base.Hooknum],
+		Cause: w.cause, Visited: slices.Sorted(maps.Keys(w.exits))}, exit
 }
 
 // exits is the set of possible results of a rule or a chain. It has more than
@@ -74,17 +87,19 @@ func EvaluateFilter(foreign ForeignRules, base *nftables.Chain, p Packet, path P
 type exits uint8
 
 const (
-	accepts   exits = 1 << iota
-	drops           // or rejects
-	returns         // to the calling chain or, from a base chain, to its policy
-	continues       // to the next rule
-	anyExit   = accepts | drops | returns | continues
+	accepts    exits = 1 << iota
+	drops            // or rejects
+	returns          // to the calling chain or, from a base chain, to its policy
+	continues        // to the next rule
+	translates       // only in chains of the type nat
+	anyExit    = accepts | drops | returns | continues
 )
 
 // Verdicts that only filterWalk uses.
 const (
-	verdictMaybe   verdict = verdictReturn + 1 + iota // the rule may match or not
-	verdictUnknown                                    // the rule's verdict is unknown, too
+	verdictMaybe     verdict = verdictReturn + 1 + iota // the rule may match or not
+	verdictUnknown                                      // the rule's verdict is unknown, too
+	verdictTranslate                                    // the rule translates an address
 )
 
 // filterWalk evaluates another program's base chain for a packet.
@@ -95,6 +110,9 @@ type filterWalk struct {
 	exits   map[string]exits // by chain
 	cause   string           // the last rule or policy that dropped the packet
 	isRaw   bool             // the chain runs before connection tracking and routing
+
+	isNAT   bool             // the chain has the type nat
+	targets []netip.AddrPort // of the translations that the packet may reach
 }
 
 func newFilterWalk(foreign ForeignRules, t *nftables.Table, p Packet, path Path) *filterWalk {
@@ -135,7 +153,12 @@ func (w *filterWalk) rule(chain string, r *nftables.Rule, depth int) exits {
 		case verdictMaybe:
 			exit = continues
 		case verdictUnknown:
+			if w.isNAT {
+				return anyExit | translates
+			}
 			return anyExit
+		case verdictTranslate:
+			return exit | translates
 		case verdictAccept:
 			return exit | accepts
 		case verdictDrop:
@@ -156,6 +179,11 @@ func (w *filterWalk) rule(chain string, r *nftables.Rule, depth int) exits {
 
 // evaluate evaluates one expression.
 func (w *filterWalk) evaluate(x expr.Any) effect {
+	if to, isTranslation := w.translation(x); isTranslation {
+		w.targets = append(w.targets, to)
+		return effect{verdict: verdictTranslate}
+	}
+
 	switch x := x.(type) {
 	case *expr.Verdict, *expr.Reject:
 		if result, err := w.expression(x); err == nil {

@@ -21,6 +21,8 @@ type Table struct {
 	hooks  []Chain // the base chains, in the order in which a hook runs them
 	chains map[string][]Rule
 	sets   map[object.SetName]*setIndex
+	// foreign is the translation of another program that Trace follows.
+	foreign Translation
 	// Missing says why the table is missing or unusable; then no rule matches.
 	// It is empty if the table is intact.
 	Missing string

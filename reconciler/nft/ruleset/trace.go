@@ -63,6 +63,7 @@ type Path struct {
 	Source      netip.Addr
 	Destination netip.AddrPort
 	Translated  bool // Destination was changed
+	Foreign     bool // another program has changed it
 	Masqueraded bool // Source was changed
 	Hop         Hop  // the last route lookup, for Destination
 	// Steps are the rules that matched. If several paths have the same result,

@@ -81,7 +81,8 @@ func (d *Daemon) ExplainPacket(ctx context.Context, q api.PacketQuery) (api.Pack
 		return api.PacketExplanation{}, err
 	}
 	defer func() { _ = filters.Close() }()
-	p := explain.Tracer{Query: q, Snapshot: snap, Tables: observed.State, Filter: filters.Drops, Facts: d.host.facts()}
+	p := explain.Tracer{Query: q, Snapshot: snap, Tables: observed.State, Foreign: filters, Facts: d.host.facts()}
+	p.LegacyTables = nft.LegacyTables
 	p.Checks = n.subjects.packetChecks()
 	p.Zone = n.resolver.zone.Table()
 	p.Clients = func(a netip.Addr) (ruleset.AffinityKeys, error) { return n.targets.nft.ReadAffinityKeys(ctx, a) }

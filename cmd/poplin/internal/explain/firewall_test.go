@@ -64,17 +64,35 @@ func TestRequiredPacketsOfHostPorts(t *testing.T) {
 	}
 }
 
+// foreignRules are filters of other programs, without translations.
+type foreignRules struct {
+	drops func(ruleset.Packet, ruleset.Path) []ruleset.Filtered
+}
+
+func (f foreignRules) TraceDrops(p ruleset.Packet, w ruleset.Path) []ruleset.Filtered {
+	if f.drops == nil {
+		return nil
+	}
+	return f.drops(p, w)
+}
+
+func (foreignRules) Translation(string, ruleset.Packet, ruleset.Path) (ruleset.Translation, bool) {
+	return ruleset.Translation{}, false
+}
+
 func TestExplainPacketDroppedByFirewall(t *testing.T) {
 	p := newTracer(t, record.Alive)
 	f := ruleset.Filtered{Family: "ip", Table: "f", Chain: "forward", Hook: "forward", Certain: true, Cause: "policy drop"}
-	p.Filter = func(packet ruleset.Packet, w ruleset.Path) []ruleset.Filtered {
+	p.Foreign = foreignRules{drops: func(packet ruleset.Packet, w ruleset.Path) []ruleset.Filtered {
 		if packet.Link != "eth0" || w.Hop.Link != "poplin0" {
 			return nil
 		}
 		return []ruleset.Filtered{f}
-	}
+	}}
 	const local = "  192.0.2.77\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 192.0.2.77\n"
-	want := local + "50% dropped: by chain forward of table ip f (policy drop); to accept it: nft insert rule ip f forward ip saddr 10.244.0.0/16 accept && nft insert rule ip f forward ip daddr 10.244.0.0/16 accept" + inputNote
+	want := local + "50% dropped: by chain forward of table ip f (policy drop); to accept it: " +
+		"nft insert rule ip f forward ip saddr 192.0.2.77 ip daddr 10.244.2.11 tcp dport 80 accept && " +
+		"nft insert rule ip f forward ip saddr 10.244.2.11 ip daddr 192.0.2.77 ct state established accept" + inputNote
 	if got := packetLines(p.mustExplain(t, "192.0.2.77", "192.0.2.1:30080")); got != want {
 		t.Errorf("got\n%s", got)
 	}

@@ -33,8 +33,9 @@ type Tracer struct {
 	Hop    func(netip.Addr) linux.NextHop
 	// Clients returns the session affinity entries of a client.
 	Clients func(netip.Addr) (ruleset.AffinityKeys, error)
-	// Filter returns the chains of other programs that drop a packet.
-	Filter func(ruleset.Packet, ruleset.Path) []ruleset.Filtered
+	Foreign ForeignRules
+	// LegacyTables returns the tables of iptables-legacy. It may be nil.
+	LegacyTables func(schema.Family) []string
 	// Checks are those of the subjects.
 	Checks []Check
 }
@@ -44,7 +45,7 @@ type Tracer struct {
 // host sends. With drops, the text follows "dropped: " and replaces an earlier reason; without, it becomes a note.
 type Check func(packet ruleset.Packet, first ruleset.Hop, path ruleset.Path) (text string, drops bool)
 
-// Explain traces the packet. It is pure if Hop, Clients and Filter are.
+// Explain traces the packet. It is pure if Hop, Clients and Foreign are.
 func (p Tracer) Explain() (api.PacketExplanation, error) {
 	if p.Query.ToName.Name == "" {
 		return p.trace()
@@ -97,6 +98,8 @@ func (p Tracer) trace() (api.PacketExplanation, error) {
 		}
 		return hops[a]
 	}
+	translation := p.foreignTranslation(packet, route(to.Address.Addr()))
+	rules.AddTranslation(translation)
 	trace, err := rules.Trace(packet, route)
 	if err != nil {
 		return api.PacketExplanation{}, err
@@ -117,7 +120,7 @@ func (p Tracer) trace() (api.PacketExplanation, error) {
 		out.Notes = append(out.Notes, p.siteNotes(path.Endpoint)...)
 		out.Notes = append(out.Notes, p.forwardNotes(packet, w)...)
 		out.Notes = append(out.Notes, p.nodePortNotes(packet, w)...)
-		out.Notes = append(out.Notes, p.applyFilters(packet, w, &path)...)
+		out.Notes = append(out.Notes, p.applyForeign(packet, translation, w, &path)...)
 		out.Notes = append(out.Notes, p.applyRoutingRules(from, w, &path)...)
 		out.Notes = append(out.Notes, p.applyChecks(packet, route, w, &path)...)
 		out.Notes = append(out.Notes, inputRuleNotes(from, packet, path)...)
@@ -195,30 +198,6 @@ func (p Tracer) describePath(w ruleset.Path, common int) api.PacketPath {
 		}
 	}
 	return out
-}
-
-// applyFilters marks a path as dropped if a chain of another program drops the
-// packet. It returns notes about chains that may drop it.
-func (p Tracer) applyFilters(packet ruleset.Packet, w ruleset.Path, out *api.PacketPath) (notes []string) {
-	if packet.Sent || w.Outcome != ruleset.Forwarded && w.Outcome != ruleset.Delivered {
-		return nil
-	}
-	for _, f := range p.Filter(packet, w) {
-		if !f.Certain {
-			notes = append(notes, filters.ChainName(f)+" may drop the packet: poplin cannot evaluate all of its rules")
-			continue
-		}
-		if f.Hook != "prerouting" { // that comes before the translation
-			packet.Destination = w.Destination
-		}
-		out.Outcome = string(ruleset.Dropped)
-		out.Reason = fmt.Sprintf("by %s (%s)", filters.ChainName(f), f.Cause)
-		if commands := filters.Remedy(f, []ruleset.Packet{packet}, p.Inputs.Revision.Config.Cluster.InnerRanges()); commands != "" {
-			out.Reason += "; to accept it: " + commands
-		}
-		return nil
-	}
-	return notes
 }
 
 // applyChecks marks a path as dropped if a subject drops the packet. It returns notes with the rules of those that let it pass.

@@ -30,7 +30,7 @@ func explainerOf(t *testing.T, documents string, peer record.Liveness) Tracer {
 	return Tracer{
 		Snapshot: snap, Tables: snap.Result.State, Hop: packetRoutes,
 		Clients: func(netip.Addr) (ruleset.AffinityKeys, error) { return nil, nil },
-		Filter:  func(ruleset.Packet, ruleset.Path) []ruleset.Filtered { return nil },
+		Foreign: foreignRules{},
 	}
 }
 
