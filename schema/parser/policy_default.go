@@ -36,6 +36,7 @@ func (p *Parser) reconsiderPolicies(c *checker) *checker {
 
 	without := p.checkWithoutPolicies(func(string) bool { return true })
 	if without.hasErrors() {
+		without.config.Counts = c.config.Counts // the policies are read once the other errors are corrected
 		return without
 	}
 
