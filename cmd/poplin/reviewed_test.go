@@ -35,15 +35,16 @@ type reviewLabKey struct{}
 // reviewClients are the places from which connections are tried.
 var reviewClients = []struct{ name, host, netns string }{{"front", "node-1", "default_front"}, {"batch", "node-2", "default_batch"}}
 
-// reviewedCommand is reviewed COMMAND [-RE|+RE]... It runs the command in the clone network, plans
+// reviewedCommand is reviewed COMMAND [opens] [-RE|+RE]... It runs the command in the clone network, plans
 // the edit with --base, and lets the lab follow it through the link current. It prints the plan as text.
 //
 // The expressions match the connections that stop and begin to work, such as "front 10.96.7.10:80",
 // "front node port 30080" or "batch pod api". All others must work or fail as before. The plan must be
-// harmful if and only if one stops, must name the addresses that come and go, and must have the nodes' decision.
+// harmful if and only if one stops or the word opens says that a restriction is lifted. It must name the addresses that
+// come and go, and must have the nodes' decision.
 func reviewedCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
-		ts.Fatalf("usage: reviewed COMMAND [-RE|+RE]...")
+		ts.Fatalf("usage: reviewed COMMAND [opens] [-RE|+RE]...")
 	}
 
 	l := ts.Value(reviewLabKey{}).(*reviewLab)
@@ -62,13 +63,17 @@ func reviewedCommand(ts *testscript.TestScript, neg bool, args []string) {
 	l.compareAddresses(plan, "no longer answers on", before, after)
 	l.compareAddresses(plan, "now answers on", after, before)
 
-	isHarmful := l.expect(args[1:])
+	expressions, opens := args[1:], len(args) > 1 && args[1] == "opens"
+	if opens {
+		expressions = args[2:]
+	}
+	isHarmful := l.expect(expressions) || opens
 	l.probe()
 
 	err := ts.Exec("poplin", "plan", "--base", "HEAD^", "--fail-on", "harmful", "network")
 	isPlanned := slices.ContainsFunc(plan.Consequences, func(c api.Consequence) bool { return c.Severity == api.Harmful })
 	if isPlanned != isHarmful || (err != nil) != isHarmful {
-		ts.Fatalf("connections stop: %t, but the plan is harmful: %t, and ends with: %v", isHarmful, isPlanned, err)
+		ts.Fatalf("connections stop or a restriction is lifted: %t, but the plan is harmful: %t, and ends with: %v", isHarmful, isPlanned, err)
 	}
 }
 

@@ -55,7 +55,7 @@ type Consequence struct {
 	Setting string `json:"setting,omitempty"`
 	Before  string `json:"before,omitempty"`
 	After   string `json:"after,omitempty"`
-	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained", "isolation" or "unmatched".
+	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained", "isolation", "opened" or "unmatched".
 	Access string `json:"access,omitempty"`
 	// Project is set for the effects on a Project.
 	Project *ProjectChange `json:"project,omitempty"`

@@ -15,6 +15,12 @@ var serviceProblems = []Problem{
 			"server works, correct the `readinessProbe`.",
 	},
 	{
+		Code: "endpoint-isolated", Level: Serious,
+		Meaning: "An endpoint of an EndpointSlice is in a pod subnet but is no pod, so " +
+			"[policies close it](reference/policies.md#where-kubernetes-leaves-a-choice).",
+		Remedy: "Move the server to an address outside of the pod subnets, or correct its address.",
+	},
+	{
 		Code: "policy-client-hidden", Level: Warning,
 		Meaning: "An `ipBlock` tests the clients of a Service that " +
 			"[replaces their addresses](reference/policies.md#node-ports-and-load-balancers).",

@@ -57,6 +57,8 @@ func (c *comparison) compare(before, after *schema.Config) []api.Consequence {
 	c.compareNodes(before, after, c.compareEndpoints())
 	c.compareTargets(before, after)
 	c.compareCluster(before, after)
+	c.compareOutsideServers(before, after)
+	c.comparePods(before, after)
 	c.comparePodAddresses(before, after)
 	c.askSubjects(consequence.Pods)
 	c.addDocuments(changedDocuments(before, after))
@@ -91,7 +93,11 @@ func (c *comparison) addDocuments(kinds []changes.Kind) {
 			plural := consequence.Either(kind == "NetworkPolicy", "NetworkPolicies", kind+consequence.Either(kind == "Ingress", "es", "s"))
 			c.AddNames(removal, plural+": %d removed", kinds[i].Removed)
 			c.AddNames(other, plural+": %d added", kinds[i].Added)
-			c.AddNames(other, plural+": %d changed", kinds[i].Changed)
+			if kind == "Pod" {
+				c.addChangedPods()
+			} else {
+				c.AddNames(other, plural+": %d changed", kinds[i].Changed)
+			}
 		}
 	}
 

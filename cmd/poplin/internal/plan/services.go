@@ -101,16 +101,18 @@ func (c *comparison) compareSourceRanges(was, now *schema.Service) {
 	switch name := now.Meta.Name; {
 	case slices.Equal(was.SourceRanges, now.SourceRanges) || !hasOutsidePorts(was) || !hasOutsidePorts(now) || isOpen(was) && isOpen(now):
 	case isOpen(now):
-		c.Add(topology, "%s now accepts all clients, not only those in %s", name, consequence.ListText(was.SourceRanges))
+		c.Add(outage, "%s now accepts all clients, not only those in %s", name, consequence.ListText(was.SourceRanges))
 	case len(was.SourceRanges) == 0 || !changes.Covers(now.SourceRanges, was.SourceRanges):
 		c.Add(outage, "%s now accepts only clients in %s on its node ports and load balancer", name, consequence.ListText(now.SourceRanges))
 	default:
-		c.Add(topology, "%s now accepts clients in %s, not only in %s",
+		c.Add(consequence.HarmfulIf(changes.OpensWide(was.SourceRanges, now.SourceRanges)), "%s now accepts clients in %s, not only in %s",
 			name, consequence.ListText(now.SourceRanges), consequence.ListText(was.SourceRanges))
 	}
 }
 
-func hasOutsidePorts(s *schema.Service) bool {
+func hasOutsidePorts(s *schema.Service) bool { return hasNodePorts(s) || len(s.ExternalIPs) > 0 }
+
+func hasNodePorts(s *schema.Service) bool {
 	return s.Type == schema.NodePort || s.Type == schema.LoadBalancer
 }
 

@@ -33,7 +33,7 @@ func (c *comparison) compareCluster(oldConfig, newConfig *schema.Config) {
 		if s.value == old[i].value || followsBackend(s.name, before.Overlay, after.Overlay) {
 			continue
 		}
-		if takesAway(s.name, before, after, len(newConfig.Nodes) > 0) {
+		if takesAway(s.name, before, after, len(newConfig.Nodes) > 0) || liftsRestriction(s.name, before, newConfig) {
 			s.importance = outage
 		}
 
@@ -90,8 +90,42 @@ func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 	case "gossip.allowedCIDRs":
 		was, now := before.Gossip.AllowedCIDRs, after.Gossip.AllowedCIDRs
 		return !hasNodes && len(now) > 0 && (len(was) == 0 || !changes.Covers(now, was))
+	case "metrics.allowFrom":
+		return before.Metrics.Port > 0 && !changes.Covers(after.Metrics.AllowFrom, before.Metrics.AllowFrom)
 	case "dockerBridge":
 		return slices.Contains(before.RuntimePods, schema.Docker)
+	}
+	return false
+}
+
+// liftsRestriction reports whether the change of a setting admits all pods or the outside. One more named network does not count.
+func liftsRestriction(name string, before *schema.Cluster, next *schema.Config) bool {
+	switch after := next.Cluster; name {
+	case "clientCIDRs":
+		return changes.OpensWide(before.ClientCIDRs, after.ClientCIDRs)
+	case "masquerade.exclude":
+		return changes.OpensWide(before.Masquerade.Exclude, after.Masquerade.Exclude)
+	case "dns.allowFrom":
+		return after.DNS.Enabled && changes.OpensWide(before.DNS.AllowFrom, after.DNS.AllowFrom)
+	case "dns.lan.allowFrom":
+		return changes.OpensWide(before.LANDNS.AllowFrom, after.LANDNS.AllowFrom)
+	case "metrics.allowFrom":
+		return after.Metrics.Port > 0 && changes.OpensWide(before.Metrics.AllowFrom, after.Metrics.AllowFrom)
+	case "nodePortAddresses":
+		was, now := before.NodePortAddresses, after.NodePortAddresses
+		return !was.All && len(was.CIDRs) > 0 && (now.All || changes.OpensWide(was.CIDRs, now.CIDRs)) &&
+			slices.ContainsFunc(next.Services, hasNodePorts)
+	case "metadataAccess":
+		return after.MetadataAccess
+	case "guardedLinks":
+		return !after.GuardsUplinks()
+	case "gossip.encryption":
+		return !after.Gossip.Encrypted
+	case "gossip.nodeKeys":
+		return !after.NodeKeys
+	case "gossip.allowedCIDRs":
+		was, now := before.Gossip.AllowedCIDRs, after.Gossip.AllowedCIDRs
+		return changes.OpensWide(was, now) && (len(was) > 0 || len(next.Nodes) > 0) || (len(now) == 0 && len(next.Nodes) == 0)
 	}
 	return false
 }
@@ -214,7 +248,8 @@ func accessSettings(c *schema.Cluster) []setting {
 			"hosts outside of the cluster see the node's address instead of the pod's",
 			"hosts outside of the cluster see the addresses of pods, and need routes to them")},
 		{"masquerade.exclude", consequence.ListText(c.Masquerade.Exclude), topology, consequence.Either(len(c.Masquerade.Exclude) > 0,
-			"these destinations see the addresses of pods, and need routes to them", "no destination is exempt from masquerading")},
+			"these destinations see the addresses of pods, need routes to them, and may connect to them",
+			"no destination is exempt from masquerading")},
 		{"nodePortAddresses", strings.Join(nodePorts, ", "), topology, "node ports answer on these addresses of a node, and on no others"},
 		{"localhostNodePorts", fmt.Sprint(c.LocalhostNodePorts), other, consequence.Either(c.LocalhostNodePorts,
 			"node ports also answer on 127.0.0.1 and ::1", "node ports no longer answer on 127.0.0.1 and ::1")},

@@ -45,7 +45,7 @@ type Importance int
 
 // The importances.
 const (
-	Outage   Importance = iota // connections that work now will fail
+	Outage   Importance = iota // connections that work now will fail, or a restriction is lifted
 	Topology                   // nodes, ranges or addresses change
 	Degraded                   // a service has fewer endpoints
 	Other

@@ -167,3 +167,30 @@ func Covers(outer, inner []netip.Prefix) bool {
 		return !slices.ContainsFunc(outer, func(o netip.Prefix) bool { return o.Bits() <= p.Bits() && o.Contains(p.Addr()) })
 	})
 }
+
+// IsWide reports whether a range stands for the outside, not for a network that somebody owns: it is larger than
+// an IPv4 /8 or an IPv6 /16, and is no private range.
+func IsWide(p netip.Prefix) bool {
+	if p.Addr().Is4() {
+		return p.Bits() < 8
+	}
+	return p.Bits() < 7 || (p.Bits() < 16 && !p.Addr().IsPrivate() && !p.Addr().IsLinkLocalUnicast())
+}
+
+// OpensWide reports whether the second list has a wide range that the first does not cover.
+func OpensWide(before, after []netip.Prefix) bool {
+	return !Covers(before, lists.Filter(after, IsWide))
+}
+
+// ChangedFields returns the names of the fields of a document's struct that differ. The files and lines of documents do not count.
+func ChangedFields[T any](was, now *T) []string {
+	a, b := reflect.ValueOf(*was), reflect.ValueOf(*now)
+
+	var out []string
+	for _, field := range reflect.VisibleFields(a.Type()) {
+		if !field.Anonymous && !sameExceptPlaces(a.FieldByIndex(field.Index), b.FieldByIndex(field.Index)) {
+			out = append(out, field.Name)
+		}
+	}
+	return out
+}

@@ -2,6 +2,7 @@
 //
 //	denials.go, denial_log.go   what NetworkPolicy denies
 //	lasting_denials.go          pods that it keeps denying
+//	guests.go                   endpoints that it closes because they are no pods
 //	open_connections.go         connections that it has not checked since they were made
 //	verdicts.go                 whether a revision would deny them
 //	survey.go, absent.go        the same for all nodes, and the containers that a Service lacks
@@ -44,7 +45,7 @@ func (s *Survey) Components() []contract.Component {
 	return []contract.Component{{
 		Run: d.Run, Prepare: d.Prepare, Describe: d.Describe, Problems: d.Problems,
 		Answer: s.Answer, Reports: map[string]contract.Report{"policies": s.report},
-	}}
+	}, {Problems: guestProblems, Costly: true}}
 }
 
 // report returns the api.Policies of this node.

@@ -3,10 +3,12 @@ package rules
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -33,10 +35,15 @@ func compare(c *consequence.Comparison) {
 		c.AddSetting(consequence.Other, api.Consequence{Setting: "firewall", Before: was, After: now, What: what})
 	}
 
+	var isNew map[string]bool
+	if enforces(before) {
+		isNew = newApplications(before, after)
+	}
+
 	var effects []effect
 	nodes := map[effect][]string{}
 	for _, name := range names {
-		for _, e := range effectsOn(name, before, after) {
+		for _, e := range effectsOn(name, before, after, isNew) {
 			if nodes[e] == nil {
 				effects = append(effects, e)
 			}
@@ -81,7 +88,7 @@ func nodeNames(c *schema.Config) []string {
 	return lists.Map(managed, func(n *schema.Node) string { return n.Meta.Name.Name })
 }
 
-func effectsOn(node string, before, after *schema.Config) []effect {
+func effectsOn(node string, before, after *schema.Config, isNewUser map[string]bool) []effect {
 	was, now := access.ModeOf(before, node), access.ModeOf(after, node)
 	if before == after || (was == schema.FirewallOff && now == schema.FirewallOff) {
 		return nil
@@ -93,14 +100,14 @@ func effectsOn(node string, before, after *schema.Config) []effect {
 
 	switch {
 	case was == now && now == schema.FirewallEnforce && !isNew:
-		return step.changes()
+		return step.changes(isNewUser)
 	case was == now && now == schema.FirewallAudit:
 		return step.auditedChanges()
 	case now == schema.FirewallEnforce && isNew:
-		return step.entries()
+		return append(step.entries(), step.automaticPorts(after)...)
 	case now == schema.FirewallEnforce:
 		closes := fmt.Sprintf("%s → enforce: it closes all ports but SSH, those of the documents, and those in allow", was)
-		return append([]effect{{consequence.Topology, closes}}, step.entries()...)
+		return slices.Concat([]effect{{consequence.Topology, closes}}, step.entries(), step.automaticPorts(after))
 	case was == schema.FirewallEnforce && !isNew:
 		return []effect{{consequence.Outage, fmt.Sprintf("enforce → %s: it opens all ports to everybody", now)}}
 	case now == schema.FirewallAudit:
@@ -109,11 +116,12 @@ func effectsOn(node string, before, after *schema.Config) []effect {
 	return []effect{{consequence.Other, "off: it records no clients"}}
 }
 
-// changes lists what an enforced firewall opens and closes.
-func (s Step) changes() []effect {
+// changes lists what an enforced firewall opens and closes. The ports of a new application lift no restriction.
+func (s Step) changes(isNew map[string]bool) []effect {
 	var out []effect
 	for _, g := range s.After.Beyond(s.Before) {
-		out = append(out, effect{consequence.HarmfulIf(g.IsForAll()), fmt.Sprintf("it opens %s to %s: %s", g.What(), g.Who(), g)})
+		what := fmt.Sprintf("it opens %s to %s: %s", g.What(), g.Who(), g)
+		out = append(out, effect{consequence.HarmfulIf(isForOutside(g) && !isNew[g.User]), what})
 	}
 	for _, g := range s.closed() {
 		out = append(out, effect{consequence.Outage, s.describeClosed(g)})
@@ -121,24 +129,54 @@ func (s Step) changes() []effect {
 	return append(out, s.routedChanges()...)
 }
 
+// newApplications returns the new Pods, and the new Services that select nothing which the first revision knows, as Grant.User
+// names them.
+func newApplications(before, after *schema.Config) map[string]bool {
+	out := map[string]bool{}
+	for was, now := range changes.Pairs(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
+		if was == nil && !now.HostNetwork {
+			out["pod "+now.Meta.Name.String()] = true
+		}
+	}
+
+	for was, now := range changes.Pairs(before.Services, after.Services, func(s *schema.Service) schema.Name { return s.Meta.Name }) {
+		if was != nil || len(now.Selector) == 0 {
+			continue
+		}
+
+		isSelected := func(p *schema.Pod) bool { return p.Namespace == now.Namespace && p.HasLabels(now.Selector) }
+		isAlike := func(s *schema.Service) bool {
+			return s.Namespace == now.Namespace && maps.Equal(s.Selector, now.Selector)
+		}
+		out["service "+now.Meta.Name.String()] = !slices.ContainsFunc(before.Pods, isSelected) && !slices.ContainsFunc(before.Services, isAlike)
+	}
+	return out
+}
+
+// isForOutside reports whether a grant admits more than named networks.
+func isForOutside(g access.Grant) bool {
+	return g.IsForAll() || slices.ContainsFunc(g.From, changes.IsWide)
+}
+
 // routedChanges lists the entries that change nothing for the host's ports, but do for clients with a route to a container or a pod.
 func (s Step) routedChanges() []effect {
 	var out []effect
-	add := func(format string, r, other access.Ruleset) {
+	add := func(format string, r, other access.Ruleset, isHarmful func(access.Grant) bool) {
 		listed := lists.Map(r.Beyond(other), access.Grant.String)
 
 		for _, reach := range []access.Reach{access.ReachesContainers, access.ReachesPods} {
 			for _, g := range r.Reaching(reach).Beyond(other.Reaching(reach)) {
 				if !slices.Contains(listed, g.String()) {
 					listed = append(listed, g.String())
-					out = append(out, effect{consequence.Other, fmt.Sprintf(format, g.Who(), g.What(), routedNames[reach])})
+					what := fmt.Sprintf(format, g.Who(), g.What(), routedNames[reach])
+					out = append(out, effect{consequence.HarmfulIf(isHarmful(g)), what})
 				}
 			}
 		}
 	}
 
-	add("it lets %s route to %s of %s", s.After, s.Before)
-	add("it no longer lets %s route to %s of %s", s.Before, s.After)
+	add("it lets %s route to %s of %s", s.After, s.Before, isForOutside)
+	add("it no longer lets %s route to %s of %s", s.Before, s.After, func(access.Grant) bool { return false })
 	return out
 }
 
@@ -175,6 +213,26 @@ func (s Step) entries() []effect {
 	return out
 }
 
+// automaticPorts lists the node ports that stay open to everybody although no document has their numbers.
+// entries has those that close.
+func (s Step) automaticPorts(c *schema.Config) []effect {
+	var out []effect
+	for _, service := range c.Services {
+		for _, p := range service.Ports {
+			port := access.Port(p.Protocol, p.NodePort)
+			isOpen := func(g access.Grant) bool {
+				return g.Kind == access.Frontend && g.Everybody && len(g.To) == 0 && slices.Contains(g.Ports, port)
+			}
+
+			if slices.Contains(service.Automatic, fmt.Sprintf("%d/%s", p.NodePort, p.Protocol)) && slices.ContainsFunc(s.After.Grants, isOpen) {
+				what := fmt.Sprintf("it keeps %s open to everybody: the automatic node port of service %s", port, service.Meta.Name)
+				out = append(out, effect{consequence.Topology, what})
+			}
+		}
+	}
+	return out
+}
+
 // auditedChanges lists the changes of allow and restrict while they have no effect on traffic.
 func (s Step) auditedChanges() []effect {
 	var out []effect
@@ -202,11 +260,13 @@ func (s Step) Opened() []string {
 
 // MayChangeAccess reports whether a step changes the Cluster or a Node while some node enforces before or after it.
 func MayChangeAccess(before, after *schema.Config) bool {
-	enforces := func(c *schema.Config) bool {
-		isEnforcing := func(n *schema.Node) bool { return n.Firewall.Mode == schema.FirewallEnforce }
-		return c.Cluster.Firewall.Mode == schema.FirewallEnforce || slices.ContainsFunc(c.Nodes, isEnforcing)
-	}
 	return (enforces(before) || enforces(after)) && !rollout.SameNetwork(before, after)
+}
+
+// enforces reports whether the firewall of any node may be enforced.
+func enforces(c *schema.Config) bool {
+	isEnforcing := func(n *schema.Node) bool { return n.Firewall.Mode == schema.FirewallEnforce }
+	return c.Cluster.Firewall.Mode == schema.FirewallEnforce || slices.ContainsFunc(c.Nodes, isEnforcing)
 }
 
 // noteClients implements consequence.Rules.NoteWithoutDaemon.

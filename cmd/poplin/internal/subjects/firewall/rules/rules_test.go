@@ -165,6 +165,9 @@ func TestEffects(t *testing.T) {
 		{enforce, allow("{ports: [5432], from: [0.0.0.0/0]}"), []string{
 			"harmful: all nodes: it opens 5432/tcp to 0.0.0.0/0: allow (all.yaml:2)",
 		}},
+		{enforce, allow("{ports: [5432], from: [128.0.0.0/1]}"), []string{
+			"harmful: all nodes: it opens 5432/tcp to 128.0.0.0/1: allow (all.yaml:2)",
+		}},
 		{enforce + ", restrict: [30080]", enforce, []string{
 			"harmful: all nodes: it opens 30080/tcp to everybody: node port of service default/web (all.yaml:8)",
 		}},
@@ -176,7 +179,7 @@ func TestEffects(t *testing.T) {
 		}},
 		{allow("{ports: [80-81], from: [192.0.2.0/24]}"), allow("{ports: [80], from: [192.0.2.0/24]}, " +
 			"{ports: [81], from: [192.0.2.0/25]}, {ports: [81], from: [192.0.2.128/25]}"), nil},
-		{enforce, allow("{ports: [22]}"), []string{"info: all nodes: it lets everybody route to 22/tcp of containers"}},
+		{enforce, allow("{ports: [22]}"), []string{"harmful: all nodes: it lets everybody route to 22/tcp of containers"}},
 		{enforce, allow("{protocols: [vrrp], from: [nodes]}"), []string{"warning: all nodes: it opens vrrp to nodes: allow (all.yaml:2)"}},
 		{"mode: audit", "mode: audit, allow: [{links: [wg0]}]", []string{
 			"info: all nodes: once enforced, it opens all ports to everybody on wg0: allow (all.yaml:2)",

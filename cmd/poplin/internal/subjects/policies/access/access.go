@@ -4,8 +4,10 @@
 //	ends.go        groups the pods and addresses that no policy tells apart
 //	table.go       computes what one revision allows between these groups
 //	access.go      compares two tables
+//	openings.go    finds the restrictions that a change lifts
+//	guests.go      finds the endpoints that policies cut off because they are no pods
 //	words.go       names groups, ports and the policies of a pod
-//	typos.go       finds selectors that match nothing
+//	typos.go       finds selectors that match nothing, and repairs of ports
 //	containers.go  derives the kinds of containers from the documents, for a plan without a node
 package access
 
@@ -25,6 +27,8 @@ type Revision struct {
 	Config *schema.Config
 	// Addresses has those of the pods, as far as they are known.
 	Addresses map[schema.Name][]netip.Addr
+	// Guessed has the pods that may be new although both revisions have them. See GuessedContainers.
+	Guessed map[schema.Name]bool
 }
 
 // Kind is the kind of a Change.
@@ -36,6 +40,7 @@ const (
 	Lost      Kind = "lost"
 	Unmatched Kind = "unmatched"
 	Isolation Kind = "isolation"
+	Opened    Kind = "opened"
 	Gained    Kind = "gained"
 )
 
@@ -45,8 +50,8 @@ type Change struct {
 	What string
 	// Omitted is the number of sentences that this one stands for, or 0.
 	Omitted int
-	// IsLoss says that connections which work now will fail.
-	IsLoss bool
+	// IsHarmful says that connections which work now will fail, or that a restriction is lifted.
+	IsHarmful bool
 }
 
 const (
@@ -67,6 +72,15 @@ type comparison struct {
 	audit bool
 	// hasContainers says that the second revision has runtimePods.
 	hasContainers bool
+	// services are those of the first revision.
+	services []*schema.Service
+
+	// policyNamespaces are the namespaces of the first revision's policies, sorted.
+	policyNamespaces []string
+	// sameNamespaces says that no Namespace document changes.
+	sameNamespaces bool
+
+	allPods, wholeNamespaces, outside []audience
 }
 
 // Compare returns the changes of access from one revision to the next. Connections of pods that are
@@ -77,15 +91,18 @@ func Compare(before, after Revision) []Change {
 		return nil
 	}
 
-	out := c.compareDNS()
+	out := slices.Concat(c.compareDNS(), c.compareGuests(before, after))
+	isolation := slices.Concat(c.compareIsolation(), c.compareHostNetwork(before.Config, after.Config), c.compareDefaults(),
+		c.compareOpenings())
+
 	if len(c.groups)*len(c.list) > maxPairs {
 		what := fmt.Sprintf("who gains or loses access is not known: the policies tell too many groups of pods (%d) and "+
 			"of addresses (%d) apart", len(c.groups), len(c.list)-len(c.groups))
-		return slices.Concat(out, []Change{{Kind: Lost, What: what, IsLoss: !c.audit}}, c.compareIsolation())
+		return slices.Concat(out, []Change{{Kind: Lost, What: what, IsHarmful: !c.audit}}, isolation)
 	}
 
 	lost, gained := c.comparePairs()
-	return slices.Concat(out, c.describe(Lost, lost), c.compareIsolation(), c.describe(Gained, gained))
+	return slices.Concat(out, c.describe(Lost, lost), isolation, c.describe(Gained, gained))
 }
 
 // newComparison returns nil if no access can change.
@@ -106,10 +123,18 @@ func newComparison(before, after Revision) *comparison {
 		return nil
 	}
 
+	c.services = before.Config.Services
 	c.hasContainers = len(after.Config.Cluster.RuntimePods) > 0
 	c.ends = newEnds(before, after, slices.Concat(first.Policies, second.Policies))
 	c.before = newTable(policy.NewRules(first), c.ends, c.ports, func(e *end) state { return e.before })
 	c.after = newTable(policy.NewRules(second), c.ends, c.ports, func(e *end) state { return e.after })
+
+	for _, p := range first.Policies {
+		c.policyNamespaces = append(c.policyNamespaces, p.Namespace)
+	}
+	c.policyNamespaces = slices.Compact(c.policyNamespaces)
+	c.sameNamespaces = slices.Equal(first.Namespaces, second.Namespaces)
+	c.findAudiences(after.Config.Cluster)
 	return c
 }
 
@@ -137,7 +162,7 @@ func (c *comparison) compareDNS() []Change {
 	var out []Change
 	if len(lost) > 0 {
 		out = append(out, c.sentence(DNS, "%s can no longer reach the cluster's DNS"+remedy, c.podNames(lost)))
-		out[0].IsLoss = !c.audit
+		out[0].IsHarmful = !c.audit
 	}
 	if len(lacking) > 0 {
 		out = append(out, c.sentence(DNS, "%s cannot reach the cluster's DNS"+remedy, c.podNames(lacking)))
@@ -152,13 +177,16 @@ func (c *comparison) compareDNS() []Change {
 func (c *comparison) compareIsolation() []Change {
 	var out []Change
 	for _, d := range policy.Directions() {
-		var closed, opened []int
+		var closed, opened, unrestricted []int
 		for i, g := range c.groups {
 			was, is := !g.isNew && c.before.isolates(d, i), c.after.isolates(d, i)
-			if is && !was {
+			switch {
+			case is && !was:
 				closed = append(closed, i)
-			} else if was && !is {
+			case was && !is && restricts(d, c.before.isolating[d][i]):
 				opened = append(opened, i)
+			case was && !is:
+				unrestricted = append(unrestricted, i)
 			}
 		}
 
@@ -166,7 +194,11 @@ func (c *comparison) compareIsolation() []Change {
 			out = append(out, c.sentence(Isolation, "%s will be isolated for %s", c.podNames(closed), d))
 		}
 		if len(opened) > 0 {
-			out = append(out, c.sentence(Isolation, "%s will no longer be isolated for %s", c.podNames(opened), d))
+			out = append(out, c.harmful(Isolation, "%s will no longer be isolated for %s", c.podNames(opened), d))
+		}
+		if len(unrestricted) > 0 {
+			out = append(out, c.sentence(Isolation, "%s will no longer be isolated for %s, of which no policy denied any",
+				c.podNames(unrestricted), d))
 		}
 	}
 
@@ -325,11 +357,13 @@ func (c *comparison) describe(kind Kind, merged []*difference) []Change {
 
 	var out []Change
 	for _, d := range list[:min(len(list), maxSentences)] {
-		out = append(out, c.describePair(kind, d))
+		change := c.describePair(kind, d)
+		change.IsHarmful = change.IsHarmful && !c.correctsPort(d)
+		out = append(out, change)
 	}
 	if n := len(list) - maxSentences; n > 0 {
 		what := fmt.Sprintf("access is %s in %d more cases", kind, n)
-		out = append(out, Change{Kind: kind, What: what, Omitted: n, IsLoss: kind == Lost && !c.audit})
+		out = append(out, Change{Kind: kind, What: what, Omitted: n, IsHarmful: kind == Lost && !c.audit})
 	}
 	return out
 }

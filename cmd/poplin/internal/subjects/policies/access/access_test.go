@@ -55,7 +55,7 @@ func (g generator) revision() Revision {
 	c := &schema.Config{Cluster: &schema.Cluster{
 		NetworkPolicy: schema.PolicyEnforce, PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")},
 	}}
-	r := Revision{c, map[schema.Name][]netip.Addr{}}
+	r := Revision{Config: c, Addresses: map[schema.Name][]netip.Addr{}}
 
 	for i := range g.pods {
 		set := i % (g.apps * g.namespaces)
@@ -202,7 +202,7 @@ func BenchmarkCompare(b *testing.B) {
 			b.Run(fmt.Sprintf("namespaces=%d/new=%s", namespaces, name), func(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
-					Compare(Revision{before, after.Addresses}, after)
+					Compare(Revision{Config: before, Addresses: after.Addresses}, after)
 				}
 			})
 		}

@@ -52,6 +52,23 @@ func WithContainers(before, after *schema.Config) (first, second *schema.Config)
 	return first, second
 }
 
+// GuessedContainers returns the stand-ins for the labels that only a new policy selects. Such containers usually come with
+// their policy, so it lifts no restriction for them. second is the second result of WithContainers.
+func GuessedContainers(before, second *schema.Config) map[schema.Name]bool {
+	out := map[schema.Name]bool{}
+	for _, p := range second.Pods {
+		if len(p.Labels) > 0 && p.Meta.Name == standInName(p.Namespace, p.Labels) {
+			out[p.Meta.Name] = true
+		}
+	}
+
+	known, _ := WithContainers(before, before)
+	for _, p := range known.Pods {
+		delete(out, p.Meta.Name)
+	}
+	return out
+}
+
 // standIns collects the pods that stand for containers.
 type standIns struct {
 	byName map[schema.Name]*schema.Pod

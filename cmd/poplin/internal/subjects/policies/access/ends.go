@@ -25,6 +25,8 @@ type end struct {
 	declared policy.Ports
 	isNew    bool // the pods are in the second revision only
 	usesDNS  bool
+	// isGuessed says that the pods are in Revision.Guessed.
+	isGuessed bool
 
 	// prefix has the addresses of a range, except those of longer prefixes. parent is the next shorter one.
 	prefix netip.Prefix
@@ -83,11 +85,12 @@ func (e *ends) addPods(before, after Revision, t tests) {
 
 		g := &end{after: after.stateOf(p), declared: declaredPorts(p), usesDNS: usesDNS(p), isNew: true}
 		g.before = g.after
+		g.isGuessed = after.Guessed[p.Meta.Name]
 		if was := earlier[p.Meta.Name]; was != nil && !was.HostNetwork {
 			g.before, g.isNew = before.stateOf(was), false
 		}
 
-		key := fmt.Sprint(g.isNew, g.usesDNS, p.IsClient(), g.declared, t.key(g.before), t.key(g.after))
+		key := fmt.Sprint(g.isNew, g.isGuessed, g.usesDNS, p.IsClient(), g.declared, t.key(g.before), t.key(g.after))
 		if byKey[key] == nil {
 			byKey[key] = g
 			e.list = append(e.list, g)

@@ -71,3 +71,36 @@ func (m matcher) matchesAny(p *schema.NetworkPolicy, peer schema.PolicyPeer, pod
 	rule := &schema.PolicyRule{Peers: []schema.PolicyPeer{peer}}
 	return slices.ContainsFunc(pods, func(pod *schema.Pod) bool { return m.rules.Admits(p, rule, policy.End{Pod: pod}) })
 }
+
+// correctsPort reports whether a loss is the repair of a mistyped port: no document says that the destinations listen on the lost
+// ports, and each source gets a port that they declare instead.
+func (c *comparison) correctsPort(d *difference) bool {
+	lost := c.ports.sets[d.ports]
+	if lost.Contains(policy.OtherProtocols, 0) || len(c.declared(d)) > 0 {
+		return false
+	}
+
+	for _, to := range d.to {
+		mayListen := func(p *schema.Pod) bool { return p.Engine != "" || c.isTarget(p, lost) }
+		end := c.list[to]
+		if !end.isPod() || len(declaredPorts(end.before.pod).Intersect(lost)) > 0 || slices.ContainsFunc(end.pods, mayListen) {
+			return false
+		}
+
+		for _, from := range d.from {
+			gained := c.ports.sets[c.ports.without(c.after.allowed(from, to), c.before.allowed(from, to))]
+			if len(gained.Intersect(end.declared)) == 0 {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// isTarget reports whether a Service of the first revision sends to one of some ports of a pod.
+func (c *comparison) isTarget(p *schema.Pod, ports policy.Ports) bool {
+	hasTarget := func(port schema.ServicePort) bool { return ports.Contains(port.Protocol, port.Target.Number) }
+	return slices.ContainsFunc(c.services, func(s *schema.Service) bool {
+		return s.Namespace == p.Namespace && len(s.Selector) > 0 && p.HasLabels(s.Selector) && slices.ContainsFunc(s.Ports, hasTarget)
+	})
+}

@@ -23,7 +23,14 @@ func (c *comparison) sentence(kind Kind, format string, args ...any) Change {
 	if c.audit {
 		format = "once enforced, " + format
 	}
-	return Change{Kind: kind, What: fmt.Sprintf(format, args...), IsLoss: kind == Lost && !c.audit}
+	return Change{Kind: kind, What: fmt.Sprintf(format, args...), IsHarmful: kind == Lost && !c.audit}
+}
+
+// harmful returns a sentence that is harmful once the policies are enforced.
+func (c *comparison) harmful(kind Kind, format string, args ...any) Change {
+	change := c.sentence(kind, format, args...)
+	change.IsHarmful = !c.audit
+	return change
 }
 
 // describePair returns a sentence such as "shop/web can no longer reach shop/db:5432".

@@ -53,6 +53,7 @@ func compareAccess(c *consequence.Comparison) {
 	second := access.Revision{Config: after, Addresses: c.After.PodAddresses()}
 	if c.HidesContainers {
 		first.Config, second.Config = access.WithContainers(before, after)
+		second.Guessed = access.GuessedContainers(before, second.Config)
 	}
 
 	found := access.Compare(first, second)
@@ -63,10 +64,7 @@ func compareAccess(c *consequence.Comparison) {
 	}
 
 	for _, change := range found {
-		level := consequence.Topology
-		if change.IsLoss {
-			level = consequence.Outage
-		}
+		level := consequence.HarmfulIf(change.IsHarmful)
 		c.Append(level, api.Consequence{What: change.What, Access: string(change.Kind), Omitted: change.Omitted})
 	}
 

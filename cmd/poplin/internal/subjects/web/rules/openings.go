@@ -18,6 +18,14 @@ type opening struct {
 	Was, Now *schema.Route
 }
 
+// addsNamedClients reports whether a route keeps all its restrictions, and only lists further networks. A range that changes
+// does not count, because that may be a typo.
+func (o opening) addsNamedClients() bool {
+	was, now := o.Was, o.Now
+	keepsRanges := len(was.Allow) > 0 && len(lists.Without(was.Allow, now.Allow)) == 0 && slices.Equal(was.Deny, now.Deny)
+	return was.Compare(now) == 0 && was.Refusal == "" && keepsRanges && haveSameLogins(was, now) && !changes.OpensWide(was.Allow, now.Allow)
+}
+
 // findOpenings returns the losses of restrictions, one for each pair of routes.
 func findOpenings(before, after *schema.Config) []opening {
 	return openings(before, after, maxOverlaps)

@@ -48,7 +48,7 @@ func compareRoutes(c *consequence.Comparison) {
 // compareRestrictions finds the URLs, and the paths of backends, that more clients can reach.
 func compareRestrictions(c *consequence.Comparison, before, after *schema.Config) {
 	for _, o := range findOpenings(before, after) {
-		c.Add(consequence.Outage, "%s %s", routeText(&o.Requests), admissionText(o.Was, o.Now))
+		c.Add(consequence.HarmfulIf(!o.addsNamedClients()), "%s %s", routeText(&o.Requests), admissionText(o.Was, o.Now))
 	}
 
 	compareApplications(c, before, after, compareBypasses(c, before, after))
