@@ -90,6 +90,27 @@ func TestPlanBaseExitCodes(t *testing.T) {
 	expect(t, "plan --base HEAD -o json network", 3, `\A{\s+"apiVersion": .*\s+"kind": "Validation",\s+"valid": false`)
 }
 
+func TestPlanBaseComparesTwoClusters(t *testing.T) {
+	inClone(t)
+	sh(t, "cp -r network staging; sed -i 's/name: reviewed/name: staging/' staging/cluster.yaml; "+changePort)
+
+	out := expect(t, "plan --base network staging --fail-on harmful", 1,
+		"^the documents are of the cluster staging, so the nodes of reviewed reject them", "no longer answers on 10.96.0.80:81")
+	if strings.Contains(out, "cleanup") || strings.Contains(out, "Nodes apply") {
+		t.Errorf("got\n%s", out)
+	}
+}
+
+func TestValidateCountsPoliciesBesideErrors(t *testing.T) {
+	inClone(t)
+	sh(t, "sed -i /networkPolicy:/d network/cluster.yaml; echo 'kind: [' >network/bad.yaml; echo '{apiVersion: networking.k8s.io/v1, "+
+		"kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}' >network/policy.yaml")
+
+	if out := expect(t, "validate network", 3, "1 NetworkPolicy"); strings.Contains(out, "ignored") {
+		t.Errorf("got\n%s", out)
+	}
+}
+
 func TestPlanBaseFindsTheBase(t *testing.T) {
 	inClone(t)
 	sh(t, "cp -r network copy; cp -r network main; mkdir empty; "+changePort)

@@ -68,6 +68,11 @@ func TestPlanText(t *testing.T) {
 		What: "dns.ndots: 3 → 1: pods look up names with fewer dots in the search domains first", Setting: "dns.ndots",
 		Severity: api.Harmful,
 	})
+	connections := api.Plan{Node: "node-1", Revision: "main@4f2c9e1", Consequences: many.Consequences[:1]}
+	connections.Connections = []api.ConnectionChange{{
+		Ends: true, Before: api.Passes, After: api.Fails, Pods: []string{"default/api"}, Nodes: []string{"node-2"},
+		To: api.Dialed{Service: "default/web-0", Protocol: "tcp", Port: 80}, Reason: "it has no endpoints",
+	}}
 	held := samplePlan()
 	held.HeldBack = "it removes 9 of 12 documents, and the limit is 6"
 	for name, c := range map[string]struct {
@@ -80,6 +85,8 @@ func TestPlanText(t *testing.T) {
 		"plan-held":    {held, false},
 		"plan-waiting": {waiting, false},
 		"plan-many":    {many, false},
+
+		"plan-connections": {connections, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer

@@ -46,7 +46,7 @@ func TestPoliciesText(t *testing.T) {
 // TestLossesHideNoGains checks that each kind of access has its own limit in a plan.
 func TestLossesHideNoGains(t *testing.T) {
 	var list []api.Consequence
-	for range plan.MaxConsequences + 2 {
+	for range plan.MaxHarmful + 2 {
 		list = append(list, api.Consequence{What: "loss", Severity: api.Harmful, Access: "lost"})
 	}
 	list = append(list, api.Consequence{What: "40 more", Severity: api.Harmful, Access: "lost", Omitted: 40})
@@ -54,7 +54,8 @@ func TestLossesHideNoGains(t *testing.T) {
 
 	var out strings.Builder
 	plan.WriteConsequences(&out, list, false)
-	if want := "Harmful:\n" + strings.Repeat("loss\n", plan.MaxConsequences) + "and 42 more\ngain\n\n"; out.String() != want {
+	want := "Harmful:\n" + strings.Repeat("loss\n", plan.MaxHarmful) + "and 42 more harmful effects; -v lists more\ngain\n\n"
+	if out.String() != want {
 		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }

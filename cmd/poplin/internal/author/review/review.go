@@ -18,6 +18,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
@@ -49,7 +50,7 @@ func New(base *Base, next api.Tree) (*Change, error) {
 
 	pull, stop := iter.Pull2(base.trees)
 	defer stop()
-	earlier := reader{p, pull, config}
+	earlier := reader{parser: p, pull: pull, target: config, isDirectory: !base.IsCommit()}
 
 	first, err := earlier.next()
 	if err != nil {
@@ -80,6 +81,8 @@ type reader struct {
 	parser *parser.Parser
 	pull   func() (source.Tree, error, bool)
 	target *schema.Config // the new revision. Nodes that can follow it reject those of another cluster.
+	// isDirectory says that the base is no earlier commit, so it may describe another cluster.
+	isDirectory bool
 }
 
 type parsed struct {
@@ -119,7 +122,9 @@ func (r reader) parse(tree source.Tree) (*revision.Revision, schema.Diagnostics,
 	if config == nil {
 		return nil, nil, rejected(diagnostics.FirstError())
 	}
-	if errs := admission.CheckCluster(config, r.target); len(errs) > 0 {
+	if errs := admission.CheckCluster(config, r.target); len(errs) > 0 && !r.isDirectory {
+		errs[0].Message = fmt.Sprintf("the base belongs to cluster %q, and its nodes reject documents with another name; "+
+			"to compare two clusters, give a directory as the base", config.Cluster.Meta.Name.Name)
 		return nil, nil, &api.InvalidError{Diagnostics: errs}
 	}
 
@@ -170,10 +175,17 @@ func (c *Change) noteWarnings(before, after schema.Diagnostics) {
 func (c *Change) Plan() api.Plan {
 	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}, Errors: c.next.Config.Unsafe}
 
-	if c.base == nil {
+	switch {
+	case c.base == nil:
 		p.Consequences = firstConsequences(c.next.Config)
 		p.Notes = c.notes
-	} else {
+	case c.isOtherCluster():
+		other := consequence.Harmful("the documents are of the cluster %s, so the nodes of %s reject them",
+			c.next.Config.Cluster.Meta.Name.Name, c.base.Config.Cluster.Meta.Name.Name)
+		p.From, p.Notes = c.base.ID, c.notes
+		p.Consequences = slices.Insert(plan.CompareDocuments(subjects.Plans, c.base.Config, c.next.Config), 0, other)
+		return p
+	default:
 		p.From, p.Consequences = c.base.ID, plan.CompareDocuments(subjects.Plans, c.base.Config, c.next.Config)
 		c.decide(&p)
 		c.complete(&p)
@@ -181,6 +193,10 @@ func (c *Change) Plan() api.Plan {
 
 	p.Notes = append(p.Notes, "without --state, containers and the hosts are not known; a host may still hold the revision back")
 	return p
+}
+
+func (c *Change) isOtherCluster() bool {
+	return len(admission.CheckCluster(c.base.Config, c.next.Config)) > 0
 }
 
 // firstConsequences describes documents that replace none, and so take nothing away.

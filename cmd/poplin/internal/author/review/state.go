@@ -26,6 +26,10 @@ func (c *Change) PlanWith(state plan.State, planOffline func(plan.State) (api.Pl
 		return api.Plan{}, errors.New("the base has no documents, so no node has a state for it")
 	}
 
+	if c.isOtherCluster() {
+		return api.Plan{}, errors.New("the base is of another cluster, so no state fits both; leave out --state")
+	}
+
 	followed := admission.Documents{Config: c.base.Config, Digest: state.Documents.Digest}
 	if len(state.Documents.Files) > 0 {
 		if followed.Config, _ = parser.New().ParseSaved(state.Documents.Files); followed.Config == nil {

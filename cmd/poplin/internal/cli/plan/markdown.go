@@ -13,7 +13,7 @@ import (
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// maxLine limits a line of a comment, in characters. With MaxConsequences, it keeps the comment below the limits of forges.
+// maxLine limits a line of a comment, in characters. With the limits of lines, it keeps the comment below the limits of forges.
 const maxLine = 400
 
 // WriteMarkdown prints a plan as a comment for a pull request, worst first.
@@ -42,7 +42,7 @@ func WriteMarkdown(w io.Writer, p api.Plan, verbose bool) error {
 	writeList(&b, "Notes", p.Notes, verbose)
 
 	display.Printf(&b, "\nFrom %s to %s.", codeSpan(cmp.Or(p.From, "no documents")), codeSpan(p.Revision))
-	if p.Node != "" {
+	if p.Node != "" && len(p.Operations) > 0 {
 		display.Printf(&b, " On %s: %d to add, %d to change, %d to delete.", codeSpan(p.Node), p.Summary.Add, p.Summary.Change, p.Summary.Delete)
 	}
 

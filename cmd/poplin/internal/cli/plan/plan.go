@@ -42,9 +42,10 @@ With --upgrade, the plan says what this release closes that the one before it
 left open, and which line keeps it open. That needs no node either.
 
 Each consequence has a severity:
-  harmful  an address, a port, access, a pod, a project or a node goes away
-  warning  traffic takes another path, has fewer endpoints, or is newly allowed;
-           a project is deployed again
+  harmful  an address, a port, access, a pod, a project or a node goes away;
+           something opens to all pods or to the outside
+  warning  traffic takes another path or has fewer endpoints; a named client
+           is admitted; a project is deployed again
   info     anything else
 
 Each change on this host has a cause:

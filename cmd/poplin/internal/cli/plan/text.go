@@ -77,6 +77,9 @@ func writeFindings(w io.Writer, p api.Plan, verbose bool) {
 	}
 
 	WriteConsequences(w, p.Consequences, verbose)
+	if verbose {
+		writeConnectionChanges(w, p.Connections)
+	}
 	writePlannedConnections(w, p.OpenConnections, verbose)
 	for _, n := range p.Notes {
 		display.Printf(w, "Note: %s\n", n)
@@ -97,6 +100,11 @@ func Write(w io.Writer, p api.Plan, verbose bool) error {
 		_, err := display.Printf(w, "No changes. This host matches revision %s.\n", p.Revision)
 		return err
 	}
+	if len(p.Operations) == 0 && p.Waiting == "" { // the firewall and Projects have no operations
+		_, err := display.Printf(w, "%s for revision %s.\n", countConsequences(p), p.Revision)
+		return err
+	}
+
 	if p.From != "" && p.From != p.Revision {
 		display.Printf(w, "Changes on %s from revision %s to %s:\n", p.Node, p.From, p.Revision)
 	} else {
@@ -122,6 +130,7 @@ func Write(w io.Writer, p api.Plan, verbose bool) error {
 // Limits of what is printed without --verbose.
 const (
 	MaxConsequences = 10
+	MaxHarmful      = 40
 	maxNames        = 3
 )
 
@@ -146,7 +155,7 @@ func sectionsOf(list []api.Consequence, verbose bool) []section {
 	for _, s := range severities {
 		own := slices.DeleteFunc(slices.Clone(list), func(c api.Consequence) bool { return c.Severity != s.severity })
 		if len(own) > 0 {
-			out = append(out, section{s.title, consequenceLines(own, verbose)})
+			out = append(out, section{s.title, consequenceLines(own, s.noun, verbose)})
 		}
 	}
 	return out
@@ -162,13 +171,19 @@ func WriteConsequences(w io.Writer, list []api.Consequence, verbose bool) {
 	}
 }
 
-func consequenceLines(list []api.Consequence, verbose bool) (lines []string) {
+// consequenceLines returns the lines for consequences of one severity. It counts each line and name that it leaves out.
+func consequenceLines(list []api.Consequence, noun string, verbose bool) (lines []string) {
+	limit := MaxConsequences
+	if list[0].Severity == api.Harmful {
+		limit = MaxHarmful
+	}
+
 	// Each kind of access has its own limit, so that losses do not hide gains.
 	var shown []api.Consequence
 	seen, omitted, last := map[string]int{}, map[string]int{}, map[string]int{}
 	for _, c := range list {
 		if c.Setting == "" && !verbose { // a setting may be the cause of all other lines
-			if seen[c.Access]++; seen[c.Access] > MaxConsequences {
+			if seen[c.Access]++; seen[c.Access] > limit {
 				omitted[c.Access] += max(c.Omitted, 1)
 				continue
 			}
@@ -179,8 +194,8 @@ func consequenceLines(list []api.Consequence, verbose bool) (lines []string) {
 
 	for i, c := range shown {
 		names := c.Names
-		if len(names) > maxNames && !verbose {
-			names = append(slices.Clone(names[:maxNames]), "…")
+		if len(names) > maxNames+1 && !verbose {
+			names = append(slices.Clone(names[:maxNames]), fmt.Sprintf("and %d more", len(names)-maxNames))
 		}
 		if len(names) > 0 {
 			c.What += " (" + strings.Join(names, ", ") + ")"
@@ -188,7 +203,7 @@ func consequenceLines(list []api.Consequence, verbose bool) (lines []string) {
 		lines = append(lines, c.What)
 
 		if n := omitted[c.Access]; n > 0 && i == last[c.Access] {
-			lines = append(lines, fmt.Sprintf("and %d more", n))
+			lines = append(lines, "and "+schema.Plural(n, "more "+noun)+"; -v lists more")
 		}
 	}
 	return lines
