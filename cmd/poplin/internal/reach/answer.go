@@ -153,6 +153,8 @@ type Way struct {
 	Path   string
 	// IsUnstoppable says that no rule could stop the client, such as a host that connects to its own pod.
 	IsUnstoppable bool
+	// Trail is set only by Trace, and only if the packet has one.
+	Trail *Trail
 
 	// obstacle is the check that has set Verdict, and passed has those that name a rule which allows the connection.
 	obstacle check

@@ -12,6 +12,8 @@ import (
 
 // send follows a packet whose destination the node of its sender has not translated.
 func (p packet) send(e endpoint) Answer {
+	p = p.dials(e.address, e.port)
+
 	switch {
 	case len(e.address) == 0 || len(p.from.address) == 0:
 		return p.stop(result(api.Fails, Missing, "pods have no %s addresses", p.family))
@@ -43,7 +45,7 @@ func (p packet) enter(next func(packet) Answer) Answer {
 func (p packet) atAnyNode(circumstance string, next func(packet) Answer) Answer {
 	cases := lists.Map(p.managedNodes(), func(host *node) Answer {
 		p.at = host
-		return next(p)
+		return next(p.visitsDialed())
 	})
 	if len(cases) == 0 {
 		return p.stop(result(api.Fails, Missing, "the cluster has no node"))
@@ -53,6 +55,7 @@ func (p packet) atAnyNode(circumstance string, next func(packet) Answer) Answer 
 
 // deliver follows a packet from the node that has it to an endpoint.
 func (p packet) deliver(e endpoint) Answer {
+	p = p.dials(e.address, e.port) // a proxy dials its endpoints itself
 	p.Server = p.serverOf(e)
 
 	if client := p.from.pod; client != nil && p.isFresh {
@@ -63,7 +66,7 @@ func (p packet) deliver(e endpoint) Answer {
 		if client.IsClient() && (e.pod == nil || e.host != nil) {
 			return p.stop(result(api.Fails, Guard, "%s is a WireGuard client, which reaches only pods and DNS", client.Meta.Name))
 		}
-		p = p.meets(p.checkPolicy(policy.Egress, client, e.asPeer(), port{p.protocol, e.port}))
+		p = p.meetsPolicy(policy.Egress, client, e.asPeer(), e.port)
 	}
 
 	switch {
@@ -124,6 +127,7 @@ func (p packet) masquerades(client *pod, e endpoint) bool {
 // arrive follows a packet to a port of a node, which may be a frontend.
 func (p packet) arrive(e endpoint) Answer {
 	isLocal := p.isFresh && p.at == e.host
+	p = p.visits(e.host, e)
 	p.at = e.host
 
 	switch {
@@ -163,6 +167,7 @@ func (p packet) reachHost(e endpoint) Answer {
 
 // reachPod ends the way at a pod, on the pod's node.
 func (p packet) reachPod(e endpoint) Answer {
+	p = p.visits(e.pod.node, e)
 	if host := e.pod.node; host != nil && host.hasFailed {
 		return p.stop(result(api.Fails, Missing, "node %s of %s is down", host.name, e.pod.Meta.Name))
 	}
@@ -174,7 +179,7 @@ func (p packet) reachPod(e endpoint) Answer {
 			p = p.meets(result(api.Passes, NoCause, "a node always reaches its own pods"))
 		}
 	} else {
-		p = p.meets(p.checkPolicy(policy.Ingress, e.pod, p.from.asPeer(), port{p.protocol, e.port}))
+		p = p.meetsPolicy(policy.Ingress, e.pod, p.from.asPeer(), e.port)
 	}
 
 	p.seen = p.from
@@ -184,9 +189,11 @@ func (p packet) reachPod(e endpoint) Answer {
 // reachOther ends the way at an address that is neither that of a known pod nor that of a node.
 func (p packet) reachOther(e endpoint) Answer {
 	a := e.address.exact()
+	host := cmp.Or(e.gateway, p.subnetOwner(a))
+	p = p.visitsOther(host, e)
 	p.seen = p.from
 
-	switch host := cmp.Or(e.gateway, p.subnetOwner(a)); {
+	switch {
 	case host != nil && host.hasFailed:
 		return p.stop(result(api.Fails, Missing, "node %s is down", host.name))
 	case !e.isInner:

@@ -15,6 +15,7 @@
 //	checks.go    firewalls, source ranges and the ports that a pod declares
 //	policy.go    the policies of one end
 //	web.go       requests to a proxy
+//	trace.go     the nodes and policies that a way passes, for `poplin explain packet`
 //	targets.go   everything that a client can dial, and where it leads
 //	compare.go   the connections that end or begin from one revision to the next
 //
@@ -55,6 +56,7 @@ type Network struct {
 	config       *schema.Config
 	firewalls    Firewalls
 	assumesReady bool
+	isTracing    bool
 
 	peers    view.View // has all nodes as peers
 	nodes    []*node   // sorted by name

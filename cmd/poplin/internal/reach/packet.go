@@ -69,6 +69,10 @@ type packet struct {
 	// isFuture says that the client is a pod that does not exist yet.
 	isFuture     bool
 	translations int
+
+	// dialed is the first destination, and visited the last node in the trail. Only Trace sets them.
+	dialed  *endpoint
+	visited *node
 }
 
 // Ask follows a connection.
@@ -85,6 +89,8 @@ func (n *Network) Ask(c Client, t Target) Answer {
 		return p.stop(result(api.Fails, Missing, "%s has no %s address", c, p.family))
 	case client == nil && host == nil && !c.Address.IsValid():
 		return p.stop(result(api.Fails, Missing, "there is no %s", c))
+	case client == nil && host == nil && view.Owns(n.config.Cluster.PodCIDRs, c.Address):
+		return p.stop(n.checkUnknownPod(c.Address))
 	case client == nil && host == nil:
 		p.from = sender{address: exactly(c.Address)}
 		return p.dial(t)
@@ -94,6 +100,15 @@ func (n *Network) Ask(c Client, t Target) Answer {
 		cases := lists.Map(n.placesFor(t), func(host *node) Answer { return p.start(client, host).dial(t) })
 		return either("the node of "+c.String(), cases...)
 	}
+}
+
+// checkUnknownPod judges a client in the pod ranges that is no known pod, such as a virtual machine on the bridge of a node.
+func (n *Network) checkUnknownPod(a netip.Addr) check {
+	host := n.subnetOwner(a)
+	if host != nil && !host.isExternal && n.config.PolicyMode() == schema.PolicyEnforce && n.rules.Closes(policy.Egress) {
+		return result(api.Fails, Guard, "no pod is known at %s, and such addresses are closed while a policy isolates pods", a)
+	}
+	return result(api.Unknown, Elsewhere, "no pod is known at the client's address %s", a)
 }
 
 // locate returns the pod and the node of a client. A pod in the host's network counts as its node.
@@ -191,8 +206,13 @@ func (p packet) dial(t Target) Answer {
 
 // dialAddress finds out whose address the client dials.
 func (p packet) dialAddress(t Target) Answer {
+	p = p.dials(exactly(t.Address), t.Port)
+	if t.Address.IsLoopback() {
+		return p.stop(result(api.Unknown, Elsewhere, "%s is a loopback address, which only its own host or pod reaches", t.Address))
+	}
+
 	cluster := p.config.Cluster
-	if cluster.DNS.Enabled && slices.Contains(cluster.DNS.Addresses, t.Address) {
+	if cluster.DNS.Enabled && (slices.Contains(cluster.DNS.Addresses, t.Address) || t.Port == dnsPort && p.isOwnGateway(t.Address)) {
 		return p.dialDNS(t.Address, t.Port)
 	}
 	if answer := p.dialFrontend(t); answer != nil {
@@ -203,6 +223,11 @@ func (p packet) dialAddress(t Target) Answer {
 		return p.stop(result(api.Fails, Guard, "pods may not reach metadata services (metadataAccess of the Cluster)"))
 	}
 	return p.send(p.addressEndpoint(netip.AddrPortFrom(t.Address, t.Port)))
+}
+
+// isOwnGateway reports whether an address is a gateway of the sender's node. The DNS server also listens there.
+func (p packet) isOwnGateway(a netip.Addr) bool {
+	return p.at != nil && slices.ContainsFunc(p.at.subnets, func(s compile.Subnet) bool { return slices.Contains(s.Gateways, a) })
 }
 
 // dialDNS follows a packet to the cluster's DNS server, which each node runs for itself.
@@ -216,7 +241,7 @@ func (p packet) dialDNS(a netip.Addr, number uint16) Answer {
 		return Answer{p.Way}
 	}
 	resolver := peer{pod: policy.Resolver(a).Pod, address: exactly(a), isResolver: true}
-	return p.stop(p.checkPolicy(policy.Egress, p.from.pod, resolver, port{p.protocol, number}))
+	return Answer{p.meetsPolicy(policy.Egress, p.from.pod, resolver, number).Way}
 }
 
 // Lookup reports whether a client can resolve the names of Services. Only pods use the cluster's DNS.

@@ -65,6 +65,10 @@ func (p packet) dialService(t Target) Answer {
 		return p.stop(result(api.Fails, Missing, "%s has no %s address (%s)", t.Service, p.family, s.Place))
 	}
 
+	if a := ofFamily(s.ClusterIPs, p.family); a.IsValid() {
+		p = p.dials(exactly(a), t.Port)
+	}
+
 	port, found := findPort(s, p.protocol, t.Port)
 	switch {
 	case s.Headless:
@@ -149,7 +153,7 @@ func (p packet) dialFrontend(t Target) Answer {
 		if p.at == nil || p.at.hasFailed {
 			return p.stop(result(api.Fails, Missing, "no node answers for %s", t.Address))
 		}
-		return next(p)
+		return next(p.visitsDialed())
 	}
 
 	isInPool := func(pool schema.AddrRange) bool { return pool.Contains(t.Address) }
