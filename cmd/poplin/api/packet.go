@@ -5,16 +5,20 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // PacketQuery selects the packet to trace: the first one of a connection.
 type PacketQuery struct {
 	// From is the sender: NAMESPACE/NAME of a pod, the name of a node, an
-	// address, or "" for the node that answers.
+	// address, labels of pods, or "" for the node that answers.
 	From string
 	To   PacketTarget
 	// ToName replaces To if its Name is set.
 	ToName PacketName
+	// ToMany replaces both if it is set. It has a URL, or labels of pods.
+	ToMany *schema.Destination
 }
 
 // PacketTarget is the destination of a packet.
@@ -61,9 +65,11 @@ type PacketExplanation struct {
 	To         string    `json:"to"`
 	// Reach is the answer for the whole cluster. Steps and Paths are what this node's rules do.
 	Reach *Reach `json:"reach,omitempty"`
+	// Warnings say where this node does not do what Reach says, for example because the table of another program drops the packet.
+	Warnings []string `json:"warnings,omitempty"`
 	// Steps are the matching rules that all paths share.
 	Steps []PacketStep `json:"steps"`
-	// Paths are the possible paths, the most likely first.
+	// Paths are the possible paths, the most likely first. It is empty if the packet does not pass this node.
 	Paths []PacketPath `json:"paths"`
 	Notes []string     `json:"notes,omitempty"`
 }
@@ -78,7 +84,9 @@ type PacketEnd struct {
 
 // PacketPath is one possible path of the packet.
 type PacketPath struct {
-	Share float64 `json:"share"` // probability, from 0 to 1
+	Share float64 `json:"share"` // among the connections that pass this node, from 0 to 1
+	// Verdict says whether the connections of this path get through to their server, also on other nodes.
+	Verdict Verdict `json:"verdict,omitempty"`
 	// Outcome: forwarded, delivered (to the host), refused, dropped, unrouted.
 	Outcome string `json:"outcome"`
 	// Reason says why the packet is not delivered, or may not be.

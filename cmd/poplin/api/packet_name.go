@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // PacketName is a destination that the daemon looks up.
@@ -34,10 +36,18 @@ var (
 )
 
 // ParsePacketQuery returns the query for a sender and a destination. That is what ParsePacketTarget
-// accepts, or else NAME[:PORT][/PROTOCOL].
+// accepts, a URL, labels of pods with a port, or else NAME[:PORT][/PROTOCOL].
 func ParsePacketQuery(from, to string) (PacketQuery, error) {
 	if target, err := ParsePacketTarget(to); err == nil {
 		return PacketQuery{From: from, To: target}, nil
+	}
+
+	if strings.Contains(to, "://") || strings.ContainsAny(to, "={}*") {
+		many, err := schema.ParseDestination(to)
+		if err != nil {
+			return PacketQuery{}, err
+		}
+		return PacketQuery{From: from, ToMany: &many}, nil
 	}
 
 	parts := packetName.FindStringSubmatch(to)
@@ -55,6 +65,9 @@ func ParsePacketQuery(from, to string) (PacketQuery, error) {
 
 // destination formats the destination of q for ParsePacketQuery.
 func (q PacketQuery) destination() string {
+	if q.ToMany != nil {
+		return q.ToMany.Text
+	}
 	if q.ToName.Name != "" {
 		return q.ToName.String()
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/explain"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -82,7 +83,7 @@ func (d *Daemon) ExplainPacket(ctx context.Context, q api.PacketQuery) (api.Pack
 	}
 	defer func() { _ = filters.Close() }()
 	p := explain.Tracer{Query: q, Snapshot: snap, Tables: observed.State, Foreign: filters, Facts: d.host.facts()}
-	p.LegacyTables = nft.LegacyTables
+	p.LegacyTables, p.Pods, p.Firewalls = nft.LegacyTables, d.Pods, subjects.Firewalls
 	p.Checks = n.subjects.packetChecks()
 	p.Zone = n.resolver.zone.Table()
 	p.Clients = func(a netip.Addr) (ruleset.AffinityKeys, error) { return n.targets.nft.ReadAffinityKeys(ctx, a) }

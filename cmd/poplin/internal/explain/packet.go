@@ -1,5 +1,7 @@
-// Package explain answers `poplin explain`: what becomes of a packet on this node, and where a Service leads.
-// It reads nothing itself.
+// Package explain answers `poplin explain`: what becomes of a packet, and where a Service leads. It reads nothing itself.
+//
+// The verdict on a packet is that of package reach, which also says which nodes get the packet, and with which addresses.
+// This package adds what the kernel of this node does with it.
 package explain
 
 import (
@@ -10,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/health/monitor/filters"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/reconciler"
@@ -18,7 +20,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -36,6 +37,9 @@ type Tracer struct {
 	Foreign ForeignRules
 	// LegacyTables returns the tables of iptables-legacy. It may be nil.
 	LegacyTables func(schema.Family) []string
+	// Pods lists the pods of all nodes.
+	Pods      func(api.ListQuery) (api.Pods, error)
+	Firewalls reach.Firewalls
 	// Checks are those of the subjects.
 	Checks []Check
 }
@@ -45,89 +49,148 @@ type Tracer struct {
 // host sends. With drops, the text follows "dropped: " and replaces an earlier reason; without, it becomes a note.
 type Check func(packet ruleset.Packet, first ruleset.Hop, path ruleset.Path) (text string, drops bool)
 
-// Explain traces the packet. It is pure if Hop, Clients and Foreign are.
+// Explain gives the verdict of the whole cluster, and traces the packets that pass this node. It is pure if the functions
+// of the Tracer are.
 func (p Tracer) Explain() (api.PacketExplanation, error) {
-	if p.Query.ToName.Name == "" {
-		return p.trace()
-	}
-
-	to, notes, err := p.resolveName()
+	q, err := p.question()
 	if err != nil {
 		return api.PacketExplanation{}, err
 	}
 
-	p.Query.To = to
-	out, err := p.trace()
-	out.Notes = append(notes, out.Notes...)
-	return out, err
+	answer := p.ask(q)
+	if hops := hopsOf(answer[0]); len(hops) > 0 && hops[0].Destination.IsValid() {
+		p.Query.To = targetOf(hops[0].Destination, hops[0].Protocol)
+	}
+
+	from, _, err := p.sender()
+	if err != nil {
+		return api.PacketExplanation{}, err
+	}
+
+	out := api.PacketExplanation{
+		APIVersion: api.APIVersion, Kind: "PacketExplanation", Node: p.Inputs.Node, From: from, To: cmp.Or(q.title, p.Query.To.String()),
+		Reach: new(answer.API()), Steps: []api.PacketStep{}, Paths: []api.PacketPath{}, Notes: q.notes,
+	}
+
+	arrivals, note := p.arrivals(answer), ""
+	if len(arrivals) == 0 {
+		arrivals, note = p.assumedArrival(from, answer)
+	}
+	if len(arrivals) == 0 {
+		out.Notes = append(out.Notes, p.absenceNote(answer))
+		return out, nil
+	}
+
+	if note != "" {
+		out.Notes = append(out.Notes, note)
+	}
+	out.Notes = append(out.Notes, p.arrivalNotes(arrivals, answer)...)
+	return out, p.traceAll(arrivals, &out)
 }
 
-// trace follows the packet to the address of the query.
-func (p Tracer) trace() (api.PacketExplanation, error) {
-	to := p.Query.To
-	from, packet, err := p.sender()
-	if err != nil {
-		return api.PacketExplanation{}, err
-	}
-	family := schema.FamilyOf(to.Address.Addr())
-	packet.Destination = to.Address
-	packet.Protocol = map[string]schema.Protocol{"tcp": schema.TCP, "udp": schema.UDP, "sctp": schema.SCTP}[to.Protocol]
-	if to.Protocol == "icmp" {
-		packet.Protocol = filters.ICMP(to.Address.Addr())
-	}
-	client := packet.Source
-	packet.Source = p.arrivingSource(from)
-	if !packet.Sent {
-		// A packet without a route to its source comes from the underlay.
-		packet.Link = cmp.Or(p.Hop(packet.Source).Link, p.Result.Host.Underlay.Link)
-		if from.Node == "" {
-			packet.Link = cmp.Or(p.ruledLink(packet), packet.Link)
+// traceAll adds the paths of all packets that this node gets. It takes the packets for equally likely.
+func (p Tracer) traceAll(arrivals []arrival, out *api.PacketExplanation) error {
+	tables := map[schema.Family]*ruleset.Table{}
+	for _, a := range arrivals {
+		family := schema.FamilyOf(a.Destination.Addr())
+		if tables[family] == nil {
+			tables[family] = ruleset.New(p.Tables, family)
+		}
+
+		p.Query.To = targetOf(a.Destination, a.Protocol)
+		if err := p.trace(a, tables[family], out); err != nil {
+			return err
 		}
 	}
-	rules := ruleset.New(p.Tables, family)
+
+	common := commonSteps(out.Paths)
+	out.Steps = append(out.Steps, out.Paths[0].Steps[:common]...)
+	for i := range out.Paths {
+		out.Paths[i].Steps = out.Paths[i].Steps[common:]
+		out.Paths[i].Share /= float64(len(arrivals))
+	}
+
+	out.Notes, out.Warnings = lists.AppendNew(nil, out.Notes...), lists.AppendNew(nil, out.Warnings...)
+	return nil
+}
+
+// packetOf returns the packet of an arrival, and its sender as this node sees it.
+func (p Tracer) packetOf(a arrival) (api.PacketEnd, ruleset.Packet, error) {
+	packet := ruleset.Packet{Protocol: a.Protocol, Source: a.Source, Destination: a.Destination, Sent: a.IsSent}
+	if a.IsSent {
+		from, sent, err := p.sender()
+		if !sent.Sent { // it is not the first of several senders
+			from, sent, err = p.hostSender()
+		}
+		packet.Source = sent.Source
+		return from, packet, err
+	}
+
+	// A packet without a route to its source comes from the underlay.
+	from := p.addressOwner(a.Source)
+	packet.Link = cmp.Or(p.Hop(a.Source).Link, p.Result.Host.Underlay.Link)
+	if from.Node == "" {
+		packet.Link = cmp.Or(p.ruledLink(packet), packet.Link)
+	}
+	return from, packet, nil
+}
+
+// trace adds the paths of one packet through the rules and routes of this node.
+func (p Tracer) trace(a arrival, rules *ruleset.Table, out *api.PacketExplanation) error {
+	from, packet, err := p.packetOf(a)
+	if err != nil {
+		return err
+	}
+
 	clients, err := p.Clients(packet.Source)
 	if err != nil {
-		return api.PacketExplanation{}, err
+		return err
 	}
 	rules.AddAffinityKeys(clients)
+
+	route := p.cachedRoutes()
+	translation := p.foreignTranslation(packet, route(a.Destination.Addr()))
+	rules.AddTranslation(translation)
+
+	trace, err := rules.Trace(packet, route)
+	if err != nil {
+		return err
+	}
+
+	out.Notes = slices.Concat(out.Notes, p.senderNotes(from, packet), affinityNotes(trace))
+	hasFamily := func(r netip.Prefix) bool { return r.Addr().Is4() == packet.Source.Is4() }
+	if rules.Missing != "" && slices.ContainsFunc(p.Inputs.Revision.Config.Cluster.PodCIDRs, hasFamily) {
+		out.Notes = append(out.Notes, rules.Missing+": services do not work until the daemon has restored it")
+	}
+
+	for _, w := range trace.Paths {
+		path := p.describePath(w)
+		out.Notes = append(out.Notes, p.applyPolicies(a, w, &path)...)
+		out.Notes = append(out.Notes, p.siteNotes(path.Endpoint)...)
+		out.Notes = append(out.Notes, p.forwardNotes(packet, w)...)
+		out.Notes = append(out.Notes, p.applyForeign(packet, translation, w, &path)...)
+		out.Notes = append(out.Notes, p.applyRoutingRules(from, w, &path)...)
+		out.Notes = append(out.Notes, p.applyChecks(packet, route, w, &path)...)
+		out.Notes = append(out.Notes, inputRuleNotes(from, packet, path)...)
+
+		if warning := p.applyVerdict(a, w, &path); warning != "" {
+			out.Warnings = append(out.Warnings, warning)
+		}
+		out.Paths = append(out.Paths, path)
+	}
+	return nil
+}
+
+// cachedRoutes returns a function that looks up each route once.
+func (p Tracer) cachedRoutes() func(netip.Addr) ruleset.Hop {
 	hops := map[netip.Addr]ruleset.Hop{}
-	route := func(a netip.Addr) ruleset.Hop {
+	return func(a netip.Addr) ruleset.Hop {
 		if _, known := hops[a]; !known {
 			h := p.Hop(a)
 			hops[a] = ruleset.Hop{Local: h.Local, Refused: h.Refused, Link: h.Link, Gateway: h.Gateway, Address: h.Masquerade}
 		}
 		return hops[a]
 	}
-	translation := p.foreignTranslation(packet, route(to.Address.Addr()))
-	rules.AddTranslation(translation)
-	trace, err := rules.Trace(packet, route)
-	if err != nil {
-		return api.PacketExplanation{}, err
-	}
-	out := api.PacketExplanation{
-		APIVersion: api.APIVersion, Kind: "PacketExplanation", Node: p.Inputs.Node, From: from, To: to.String(),
-		Notes: append(p.notes(from, packet), affinityNotes(trace)...),
-	}
-	hasFamily := func(r netip.Prefix) bool { return schema.FamilyOf(r.Addr()) == family }
-	if rules.Missing != "" && slices.ContainsFunc(p.Inputs.Revision.Config.Cluster.PodCIDRs, hasFamily) {
-		out.Notes = append(out.Notes, rules.Missing+": services do not work until the daemon has restored it")
-	}
-	common := commonSteps(trace.Paths)
-	out.Steps = apiSteps(trace.Paths[0].Steps[:common])
-	for _, w := range trace.Paths {
-		path := p.describePath(w, common)
-		out.Notes = append(out.Notes, p.applyPolicies(client, packet, w, &path)...)
-		out.Notes = append(out.Notes, p.siteNotes(path.Endpoint)...)
-		out.Notes = append(out.Notes, p.forwardNotes(packet, w)...)
-		out.Notes = append(out.Notes, p.nodePortNotes(packet, w)...)
-		out.Notes = append(out.Notes, p.applyForeign(packet, translation, w, &path)...)
-		out.Notes = append(out.Notes, p.applyRoutingRules(from, w, &path)...)
-		out.Notes = append(out.Notes, p.applyChecks(packet, route, w, &path)...)
-		out.Notes = append(out.Notes, inputRuleNotes(from, packet, path)...)
-		out.Paths = append(out.Paths, path)
-	}
-	out.Notes = lists.AppendNew(nil, out.Notes...)
-	return out, nil
 }
 
 // siteNotes warns that a packet to the private address of a node stays at this site, where another host may have that address.
@@ -148,26 +211,6 @@ func (p Tracer) forwardNotes(packet ruleset.Packet, w ruleset.Path) []string {
 	return []string{fmt.Sprintf("%s forwards %s to %s", p.addressOwner(w.Destination.Addr()).Node, w.Destination, device)}
 }
 
-// nodePortNotes says where to continue if a path leads to a node port of another node.
-func (p Tracer) nodePortNotes(packet ruleset.Packet, w ruleset.Path) []string {
-	peer := p.managedPeer(p.addressOwner(w.Destination.Addr()).Node)
-	isNode := peer != nil && slices.Contains(peer.Underlay, w.Destination.Addr())
-	if !isNode || w.Outcome != ruleset.Forwarded || w.Translated {
-		return nil
-	}
-
-	isTarget := func(f services.Frontend) bool {
-		return f.Kind == services.NodePort && f.Port == w.Destination.Port() && f.Protocol == packet.Protocol
-	}
-	for _, s := range p.Result.Services {
-		if slices.ContainsFunc(s.Frontends, isTarget) {
-			return []string{fmt.Sprintf("%s chooses the endpoint of this node port and sees the source %s, so run the command there, too",
-				peer.Name, w.Source)}
-		}
-	}
-	return nil
-}
-
 // inputRuleNotes warns that a firewall's rule for a port does not stop an outside client whose packet is translated.
 func inputRuleNotes(from api.PacketEnd, packet ruleset.Packet, path api.PacketPath) []string {
 	if packet.Sent || from.Pod != "" || !path.Translated {
@@ -185,11 +228,11 @@ func inputRuleNotes(from api.PacketEnd, packet ruleset.Packet, path api.PacketPa
 	return nil
 }
 
-// describePath describes a path without the steps that all paths share.
-func (p Tracer) describePath(w ruleset.Path, common int) api.PacketPath {
+// describePath describes a path with all its steps.
+func (p Tracer) describePath(w ruleset.Path) api.PacketPath {
 	out := api.PacketPath{
 		Share: w.Share, Outcome: string(w.Outcome), Reason: p.reason(w), Destination: w.Destination, Endpoint: p.addressOwner(w.Destination.Addr()),
-		Translated: w.Translated, Source: w.Source, Masqueraded: w.Masqueraded, Steps: apiSteps(w.Steps[common:]),
+		Translated: w.Translated, Source: w.Source, Masqueraded: w.Masqueraded, Steps: apiSteps(w.Steps),
 	}
 	if w.Outcome == ruleset.Forwarded {
 		out.Link = w.Hop.Link
@@ -217,10 +260,11 @@ func (p Tracer) applyChecks(
 }
 
 // commonSteps returns how many initial steps all paths share.
-func commonSteps(paths []ruleset.Path) int {
+func commonSteps(paths []api.PacketPath) int {
 	same := func(i int) bool {
-		return !slices.ContainsFunc(paths, func(w ruleset.Path) bool {
-			return i >= len(w.Steps) || w.Steps[i].Rule != paths[0].Steps[i].Rule || w.Steps[i].Verdict != paths[0].Steps[i].Verdict
+		first := paths[0].Steps[i]
+		return !slices.ContainsFunc(paths, func(w api.PacketPath) bool {
+			return i >= len(w.Steps) || w.Steps[i].Rule != first.Rule || w.Steps[i].Verdict != first.Verdict
 		})
 	}
 	n := 0
@@ -250,23 +294,15 @@ func keyText(e object.Element) string {
 	return key
 }
 
-// notes returns what the trace on this node does not cover.
-func (p Tracer) notes(from api.PacketEnd, packet ruleset.Packet) []string {
-	var out []string
+// senderNotes says why the sender's packet may not take the path.
+func (p Tracer) senderNotes(from api.PacketEnd, packet ruleset.Packet) []string {
 	switch {
 	case from.Pod != "" && from.Address == packet.Destination.Addr():
-		out = append(out, "the packet does not leave the pod, so the rules of this node do not apply")
-	case from.Node != "" && from.Node != p.Inputs.Node:
-		out = append(out, fmt.Sprintf("this is the path on %s; the rules of %s apply first, so run the command there, too", p.Inputs.Node, from.Node))
-	case from.Pod != "" && !packet.Sent && !p.podUp(from.Pod):
-		out = append(out, fmt.Sprintf("pod %s has no interface yet", from.Pod))
+		return []string{"the packet does not leave the pod, so the rules of this node do not apply"}
+	case from.Pod != "" && from.Node == p.Inputs.Node && !packet.Sent && !p.podUp(from.Pod):
+		return []string{fmt.Sprintf("pod %s has no interface yet", from.Pod)}
 	}
-
-	if from.Address != packet.Source {
-		out = append(out, fmt.Sprintf("%s masquerades the packet, so it arrives from %s, and no selector matches its source",
-			from.Node, packet.Source))
-	}
-	return out
+	return nil
 }
 
 // affinityNotes reports existing or new session affinity of the client.

@@ -11,7 +11,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -52,28 +51,6 @@ func (p Tracer) sender() (api.PacketEnd, ruleset.Packet, error) {
 	return unknownSender("--from %q: there is no such pod or node", from)
 }
 
-// arrivingSource returns the source address that this node sees. The node of a pod masquerades packets to other nodes' addresses.
-func (p Tracer) arrivingSource(from api.PacketEnd) netip.Addr {
-	c, to := p.Inputs.Revision.Config, p.Query.To.Address.Addr()
-	peer := p.managedPeer(from.Node)
-	if peer == nil || !view.Owns(peer.Subnets, from.Address) || !slices.Contains(p.Result.Host.Underlay.Addresses, to) {
-		return from.Address
-	}
-
-	masquerades := c.Cluster.Masquerade.Enabled
-	for _, s := range c.Subnets {
-		if view.Owns(s.CIDRs, from.Address) {
-			masquerades = s.Masquerade
-		}
-	}
-
-	node, err := p.firstOfFamily(peer.Underlay, peer.Name)
-	if err != nil || !masquerades || view.Owns(c.Cluster.Masquerade.Exclude, to) {
-		return from.Address
-	}
-	return node
-}
-
 // managedPeer returns another node that runs the daemon, or nil.
 func (p Tracer) managedPeer(name string) *record.Peer {
 	if slices.ContainsFunc(p.Inputs.Members.Peers, func(m peerlist.Peer) bool { return m.Name == name && m.External }) {
@@ -89,9 +66,10 @@ func unknownSender(format, from string) (api.PacketEnd, ruleset.Packet, error) {
 // hostSender returns this host as the sender, with the address that routing
 // selects.
 func (p Tracer) hostSender() (api.PacketEnd, ruleset.Packet, error) {
-	to := p.Query.To.Address.Addr()
-	hop := p.Hop(to)
-	source := hop.Source
+	var source netip.Addr
+	if to := p.Query.To.Address; to.IsValid() {
+		source = p.Hop(to.Addr()).Source
+	}
 	if !source.IsValid() {
 		var err error
 		if source, err = p.firstOfFamily(p.Result.Host.Underlay.Addresses, "this node"); err != nil {
@@ -109,8 +87,12 @@ func (p Tracer) addressSender(a netip.Addr) (api.PacketEnd, ruleset.Packet, erro
 	return p.addressOwner(a), ruleset.Packet{Source: a, Sent: p.Hop(a).Local}, nil
 }
 
-// firstOfFamily returns the first address of the destination's IP family.
+// firstOfFamily returns the first address of the destination's IP family, or of any if the destination has no address.
 func (p Tracer) firstOfFamily(list []netip.Addr, owner string) (netip.Addr, error) {
+	if len(list) > 0 && !p.Query.To.Address.IsValid() {
+		return list[0], nil
+	}
+
 	want := schema.FamilyOf(p.Query.To.Address.Addr())
 	for _, a := range list {
 		if schema.FamilyOf(a) == want {

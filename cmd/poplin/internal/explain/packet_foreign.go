@@ -42,7 +42,7 @@ func (p Tracer) applyForeign(packet ruleset.Packet, t ruleset.Translation, w rul
 			filters.ChainName(t.Filtered)))
 		out.Reason = "another program may translate the destination; see the note"
 	}
-	if w.Outcome != ruleset.Forwarded && w.Outcome != ruleset.Delivered {
+	if !passes(w.Outcome) {
 		return notes
 	}
 

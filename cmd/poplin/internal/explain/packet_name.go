@@ -23,35 +23,46 @@ type destination struct {
 	ports func(netip.Addr) []schema.ContainerPort
 	// isHost says that it gets a ping if the query has no port.
 	isHost bool
-	notes  []string
+	// node is set if the addresses are those of a node.
+	node  string
+	notes []string
 }
 
-// resolveName returns the address and port that the query's name stands for, and notes on the choice.
-func (p Tracer) resolveName() (api.PacketTarget, []string, error) {
-	d, err := p.findDestination(p.Query.ToName.Name)
+// addNamed adds the addresses that the query's name stands for.
+func (p Tracer) addNamed(q *question) error {
+	name := p.Query.ToName
+	d, err := p.findDestination(name.Name)
 	if err != nil {
-		return api.PacketTarget{}, nil, err
+		return err
 	}
 	if len(d.addresses) == 0 {
-		return api.PacketTarget{}, nil, unknownTarget("%s has no address yet", d.title)
+		return unknownTarget("%s has no address yet", d.title)
 	}
 
-	// Like a client, the sender takes the first address of a family that it has.
-	address := d.addresses[max(slices.IndexFunc(d.addresses, p.canSendTo), 0)]
-	target, err := d.target(address, p.Query.ToName)
-	notes := append([]string{fmt.Sprintf("%s is %s", p.Query.ToName.Name, d.title)}, d.notes...)
+	q.notes = slices.Concat(q.notes, []string{fmt.Sprintf("%s is %s", name.Name, d.title)}, d.notes)
+	err = p.addAddresses(q, d, name)
+	if len(q.targets) > 1 {
+		q.title = name.String()
+		q.notes = append(q.notes, fmt.Sprintf("the client chooses one of its %d endpoints", len(q.targets)))
+	}
+	return err
+}
 
-	var others []string
+// addAddresses adds the addresses of a destination. Like a client, the sender takes the first family that it has.
+func (p Tracer) addAddresses(q *question, d destination, name api.PacketName) error {
+	first := d.addresses[max(slices.IndexFunc(d.addresses, p.canSendTo), 0)]
 	for _, a := range d.addresses {
-		if a != address && a.Is4() == address.Is4() {
-			others = append(others, cmp.Or(p.addressOwner(a).Pod, a.String()))
+		if a.Is4() != first.Is4() {
+			continue
 		}
+
+		target, err := d.target(a, name)
+		if err != nil {
+			return err
+		}
+		q.add(target, d.node)
 	}
-	if len(others) > 0 {
-		notes = append(notes, fmt.Sprintf("the client chooses an endpoint; this is the path to %s, and the others are %s",
-			cmp.Or(p.addressOwner(address).Pod, address.String()), record.JoinNames(others)))
-	}
-	return target, notes, err
+	return nil
 }
 
 func (p Tracer) canSendTo(a netip.Addr) bool {
@@ -73,16 +84,7 @@ func (p Tracer) findDestination(text string) (destination, error) {
 		}
 	}
 
-	home := "default"
-	if sender, err := schema.ParseName(p.Query.From); err == nil {
-		home = sender.Namespace
-	}
-	if a, err := netip.ParseAddr(p.Query.From); err == nil {
-		if sender, err := schema.ParseName(p.addressOwner(a.Unmap()).Pod); err == nil {
-			home = sender.Namespace
-		}
-	}
-
+	home := p.home()
 	name := parts[len(parts)-1]
 	namespaces := []string{home, "default"}
 	if len(parts) == 2 {
@@ -96,13 +98,26 @@ func (p Tracer) findDestination(text string) (destination, error) {
 
 	if len(parts) == 1 {
 		if addresses, found := p.nodeAddresses(name); found {
-			return destination{title: "node " + name, addresses: addresses, ports: p.podPorts, isHost: true}, nil
+			return destination{title: "node " + name, node: name, addresses: addresses, ports: p.podPorts, isHost: true}, nil
 		}
 		if d, found, err := p.findDNSName(name, home); found {
 			return d, err
 		}
 	}
 	return destination{}, p.unknownName(text, name)
+}
+
+// home returns the namespace of the sender, or else default.
+func (p Tracer) home() string {
+	from := p.Query.From
+	if a, err := netip.ParseAddr(from); err == nil {
+		from = p.addressOwner(a.Unmap()).Pod
+	}
+
+	if sender, err := schema.ParseName(from); err == nil {
+		return sender.Namespace
+	}
+	return "default"
 }
 
 // findObject returns the Service with a name, or else the pod. kind is "service", "pod" or "".
@@ -129,6 +144,7 @@ func (p Tracer) findObject(kind string, name schema.Name) (d destination, found 
 	}
 	if documented != nil && documented.HostNetwork {
 		d.addresses, _ = p.nodeAddresses(documented.NodeName)
+		d.node = documented.NodeName
 	}
 	return d, true, nil
 }

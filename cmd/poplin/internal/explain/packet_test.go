@@ -9,7 +9,9 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/round/listing"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round/roundtest"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/linux"
@@ -30,7 +32,8 @@ func explainerOf(t *testing.T, documents string, peer record.Liveness) Tracer {
 	return Tracer{
 		Snapshot: snap, Tables: snap.Result.State, Hop: packetRoutes,
 		Clients: func(netip.Addr) (ruleset.AffinityKeys, error) { return nil, nil },
-		Foreign: foreignRules{},
+		Foreign: foreignRules{}, Firewalls: subjects.Firewalls,
+		Pods: func(q api.ListQuery) (api.Pods, error) { return listing.Pods(snap, nil, q) },
 	}
 }
 
@@ -105,7 +108,7 @@ func TestExplainPacket(t *testing.T) {
 		{"192.0.2.77", "192.0.2.1:30022", "  192.0.2.77\n100% dropped: externalTrafficPolicy of service default/near is Local, and no endpoint is on this node"},
 		{"a", "192.0.2.1:30022", "default/a node-1 10.244.1.11\n100% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.11"},
 		{"192.0.2.77", "192.0.2.1:30023", "  192.0.2.77\n100% dropped: source 192.0.2.77 is not in loadBalancerSourceRanges of service default/few"},
-		{"10.244.77.1", "10.244.1.11:80", "  10.244.77.1\n100% dropped: source 10.244.77.1 is not valid on link eth0 (possible spoofing)"},
+		{"10.244.77.1", "10.244.1.11:80", "  10.244.77.1\n100% dropped: source 10.244.77.1 is not valid on link eth0 (possible spoofing)\nnote: the packet takes this path only if its sender routes it to node-1"},
 		{"192.0.2.77", "192.0.2.1:8285/udp", "  192.0.2.77\n100% dropped: port 8285 is for the overlay, and no peer has the address 192.0.2.77"},
 		{"a", "10.96.0.20", "default/a node-1 10.244.1.11\n100% delivered 10.96.0.20:0 @  from 10.244.1.11"},
 		{"a", "10.244.2.99:80", "default/a node-1 10.244.1.11\n100% forwarded 10.244.2.99:80 @node-2 poplin0 from 10.244.1.11: no pod has the address 10.244.2.99"},
@@ -115,8 +118,8 @@ func TestExplainPacket(t *testing.T) {
 		{"", "127.0.0.1:30080", " node-1 127.0.0.1\n100% delivered 127.0.0.1:30080 @  from 127.0.0.1: node port 30080 of service default/web does not answer on 127.0.0.1 (nodePortAddresses of the Cluster): delivered to the host"},
 		{"proxy", "10.244.1.12:80", "default/proxy node-1 10.244.1.1\n100% forwarded 10.244.1.12:80 default/new@node-1 poplin-br0 from 10.244.1.1: pod default/new has no interface yet"},
 		{"new", "192.0.2.1:22", "default/new node-1 10.244.1.12\n100% delivered 192.0.2.1:22 @node-1  from 10.244.1.12: not the address and port of a service: delivered to the host\nnote: pod default/new has no interface yet"},
-		{"b", "10.244.1.11:80", "default/b node-2 10.244.2.11\n100% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 10.244.2.11\nnote: this is the path on node-1; the rules of node-2 apply first, so run the command there, too"},
-		{"node-2", "192.0.2.1:30022", " node-2 192.0.2.2\n100% dropped: externalTrafficPolicy of service default/near is Local, and no endpoint is on this node\nnote: this is the path on node-1; the rules of node-2 apply first, so run the command there, too"},
+		{"b", "10.244.1.11:80", "default/b node-2 10.244.2.11\n100% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 10.244.2.11"},
+		{"node-2", "192.0.2.1:30022", " node-2 192.0.2.2\n100% dropped: externalTrafficPolicy of service default/near is Local, and no endpoint is on this node"},
 		{"a", "10.244.1.11:80", "default/a node-1 10.244.1.11\n100% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 10.244.1.11\nnote: the packet does not leave the pod, so the rules of this node do not apply"},
 		{"192.0.2.1", "10.96.0.24:80", " node-1 192.0.2.1\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 192.0.2.1\n50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.0\nnote: session affinity: later connections of the client go to the same endpoint"},
 	} {
@@ -129,11 +132,11 @@ func TestExplainPacket(t *testing.T) {
 
 func (p Tracer) mustExplain(t *testing.T, from, to string) api.PacketExplanation {
 	t.Helper()
-	target, err := api.ParsePacketTarget(to)
-	if err != nil {
+	var err error
+	if p.Query, err = api.ParsePacketQuery(from, to); err != nil {
 		t.Fatal(err)
 	}
-	p.Query = api.PacketQuery{From: from, To: target}
+
 	trace, err := p.Explain()
 	if err != nil {
 		t.Fatal(err)

@@ -46,6 +46,7 @@ func TestExplainPolicies(t *testing.T) {
 			}
 
 			out.WriteString(line)
+			fmt.Fprintf(&out, "  verdict: %s %s\n", trace.Reach.Verdict, trace.Warnings)
 			for _, path := range trace.Paths {
 				fmt.Fprintln(&out, strings.TrimRight(fmt.Sprintf("  %s %s %s", path.Outcome, path.Destination, path.Reason), " "))
 				for _, c := range path.Policies {
@@ -94,12 +95,11 @@ func TestExplainOtherEnd(t *testing.T) {
 	behind := explainerOf(t, documents, record.Alive)
 	behind.Result.View.Peer("node-2").Digest = "earlier"
 
-	for want, p := range map[string]Tracer{
-		"node-2 is not alive": explainerOf(t, documents, record.Failed), "node-2 follows another revision": behind,
-	} {
-		if got := packetLines(p.mustExplain(t, "a", "10.244.2.11:80")); !strings.Contains(got, "note: "+want) {
-			t.Errorf("%s\nlacks %q", got, want)
-		}
+	if got := packetLines(behind.mustExplain(t, "a", "10.244.2.11:80")); !strings.Contains(got, "note: node-2 follows another revision") {
+		t.Error(got)
+	}
+	if got := explainerOf(t, documents, record.Failed).mustExplain(t, "a", "10.244.2.11:80").Reach; got.Verdict != api.Fails {
+		t.Errorf("with a failed node: %+v", got)
 	}
 }
 

@@ -20,32 +20,33 @@ func newExplainPacketCommand() *cobra.Command {
 	var output, runDir, from, to string
 	c := &cobra.Command{
 		Use:   "packet --to DESTINATION [--from SENDER]",
-		Short: "Trace a packet through the rules and routes of this node",
-		Long: `Trace the first packet of a connection through the nftables rules and routes
-that the kernel of this node has now. The output lists the matching elements of
-nftables sets and maps, then the possible endpoints with their probability, or
-the reason why the packet is refused, dropped or lost.
+		Short: "Say whether a connection gets through, and trace it on this node",
+		Long: `Say whether a client reaches a server, and why. The verdict is passes, fails,
+partly (it depends on the endpoint) or unknown. It follows from the documents:
+Services, the policies of both ends, the firewalls of all hosts and the routes
+of proxies. All nodes give the same verdict, with the rule to add if one fails.
 
-Run the command on the node that the packet reaches first: the node of the pod
-that sends it, or the one to which a client outside of the cluster connects.
+If the packet passes this node, its trace through the kernel's nftables rules
+and routes follows: the matching elements of sets and maps, then the possible
+endpoints with their probability, or the reason why the packet is refused,
+dropped or lost. A warning beside the verdict says that this node stops packets
+that the documents do not. Other nodes may do so, too.
 
-The destination is an address, or the name of a Service, a pod or a node: NAME,
-NAMESPACE/NAME, or a DNS name of the cluster such as web.shop. NAME alone is in
-the namespace of the sender, or else in default. A Service goes before a pod of
-the same name, which is pod/NAMESPACE/NAME. The port is a number or a name.
-Without it, a Service must have only one port, and a pod or node gets a ping.
+The destination is an address, a URL, labels of pods such as shop/app=db, or
+the name of a Service, a pod or a node: NAME, NAMESPACE/NAME, or a DNS name of
+the cluster such as web.shop. Without a namespace, it is in that of the sender,
+or else in default. A Service goes before a pod of the same name, which is
+pod/NAMESPACE/NAME. The port is a number or a name. Without it, a Service must
+have only one port, and a pod or node gets a ping.
 
-With NetworkPolicy, the output names the rule that allows the connection at
-each end, or the policies that isolate the pod.
-
-With spec.firewall, the output names the rule that accepts the packet, or the
-entry that would.
-
-If another firewall of this host drops the packet, the output names the chain,
-and the command that adds a rule to accept the packet. Rules of iptables-legacy
-are not checked.`,
+The trace includes the filters and translations of other programs, such as
+Docker's published ports. If one of their chains drops the packet, the output
+names it, with a command that accepts only this sender. A note names the rules
+that the trace cannot follow, such as those of iptables-legacy.`,
 		Example: `  poplin explain packet --from default/client --to 10.96.0.20:80
   poplin explain packet --from shop/web --to db:postgres
+  poplin explain packet --from shop/app=api --to app=db:5432
+  poplin explain packet --from 198.51.100.7 --to https://shop.example.com/admin
   poplin explain packet --to 10.96.0.10:53/udp             # from this host
   poplin explain packet --from 198.51.100.7 --to 192.0.2.1:30080 -o json`,
 		Args: cobra.NoArgs,
@@ -65,9 +66,9 @@ are not checked.`,
 		},
 	}
 	cmdutil.OutputFlag(c, &output)
-	c.Flags().StringVar(&from, "from", "", "sender: a pod (NAMESPACE/NAME), a node or an address (default: this host)")
+	c.Flags().StringVar(&from, "from", "", "sender: a pod (NAMESPACE/NAME), labels of pods, a node or an address (default: this host)")
 	_ = c.RegisterFlagCompletionFunc("from", cmdutil.CompleteNames("pod")) // the flag exists
-	c.Flags().StringVar(&to, "to", "", "destination: ADDRESS:PORT or NAME:PORT with optional /udp or /sctp, or ADDRESS for a ping")
+	c.Flags().StringVar(&to, "to", "", "destination: ADDRESS:PORT, NAME:PORT or LABELS:PORT with optional /udp or /sctp, a URL, or an ADDRESS")
 	_ = c.RegisterFlagCompletionFunc("to", cmdutil.CompleteNames("service")) // the flag exists
 	c.Flags().StringVar(&runDir, "run-dir", cmdutil.DefaultRunDir, cmdutil.RunDirUsage)
 	if err := c.MarkFlagRequired("to"); err != nil {
@@ -76,15 +77,55 @@ are not checked.`,
 	return c
 }
 
-// WritePacket prints the elements of sets and maps that a packet matches, then
-// each possible path.
+// WritePacket prints the verdict of the cluster, and then what the rules of the node do.
 func WritePacket(w io.Writer, trace api.PacketExplanation) error {
+	if err := writeVerdict(w, trace); err != nil {
+		return err
+	}
+	return writeTrace(w, trace)
+}
+
+// writeVerdict prints the verdict with the reason for each server. Daemons of 0.5.0 give none.
+func writeVerdict(w io.Writer, trace api.PacketExplanation) error {
 	t := display.NewTable(w)
 	from := trace.From.Address.String()
 	if sender := cmp.Or(trace.From.Pod, trace.From.Node); sender != "" {
 		from += " (" + sender + ")"
 	}
-	display.Printf(t, "From:\t%s\nTo:\t%s\nNode:\t%s\n", from, trace.To, trace.Node)
+	display.Printf(t, "From:\t%s\nTo:\t%s\n", from, trace.To)
+	if trace.Reach == nil {
+		return t.Flush()
+	}
+
+	verdict := string(trace.Reach.Verdict)
+	if len(trace.Warnings) > 0 {
+		verdict += " by the documents, but see the warning"
+	}
+	display.Printf(t, "Verdict:\t%s\n", verdict)
+	for _, warning := range trace.Warnings {
+		display.Printf(t, "Warning:\t%s\n", warning)
+	}
+
+	var remedies []string
+	fmt.Fprintln(t, "\nSERVER\tVERDICT\tREASON")
+	for _, way := range trace.Reach.Ways {
+		display.Printf(t, "%s\t%s\t%s\n", display.OrDash(way.Server), way.Verdict, way.Reason)
+		if way.Remedy != "" && !slices.Contains(remedies, way.Remedy) {
+			remedies = append(remedies, way.Remedy)
+		}
+	}
+	for _, remedy := range remedies {
+		display.Printf(t, "Remedy: %s\n", remedy)
+	}
+
+	fmt.Fprintln(t)
+	return t.Flush()
+}
+
+// writeTrace prints the elements of sets and maps that a packet matches, then each possible path.
+func writeTrace(w io.Writer, trace api.PacketExplanation) error {
+	t := display.NewTable(w)
+	display.Printf(t, "Node:\t%s\n", trace.Node)
 	for _, note := range trace.Notes {
 		display.Printf(t, "Note:\t%s\n", note)
 	}
@@ -102,7 +143,9 @@ func WritePacket(w io.Writer, trace api.PacketExplanation) error {
 		display.Printf(t, "%s\t%s\t%s → %s\t%s\n", s.Hook, e.Set, e.Key, next, groupText(e.Group, e.Origin))
 	}
 	arrives := func(p api.PacketPath) bool { return p.Outcome == "forwarded" || p.Outcome == "delivered" }
-	fmt.Fprintln(t)
+	if len(trace.Paths) > 0 {
+		fmt.Fprintln(t)
+	}
 	if slices.ContainsFunc(trace.Paths, arrives) {
 		fmt.Fprintln(t, "SHARE\tDESTINATION\tENDPOINT\tVIA\tSOURCE ADDRESS\tMESSAGE")
 	}
@@ -113,41 +156,7 @@ func WritePacket(w io.Writer, trace api.PacketExplanation) error {
 			display.Printf(t, "%s\t%s: %s\n", percent(path.Share), path.Outcome, path.Reason)
 		}
 	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
-	return writePolicyChecks(w, trace.Paths)
-}
-
-// writePolicyChecks prints what NetworkPolicy says at both ends. What several paths share is printed once.
-func writePolicyChecks(w io.Writer, paths []api.PacketPath) error {
-	var lines []string
-	for _, path := range paths {
-		for _, c := range path.Policies {
-			line := fmt.Sprintf("  %s of %s: %s\n", c.Direction, cmp.Or(c.End.Pod, c.End.Address.String()), c.Message)
-			if c.FromDocuments {
-				line += fmt.Sprintf("    %s checks this. The answer comes from the documents, not from its kernel.\n", c.End.Node)
-			}
-			if c.Remedy != "" {
-				line += "    Remedy: " + c.Remedy + "\n"
-			}
-
-			if !slices.Contains(lines, line) {
-				lines = append(lines, line)
-			}
-		}
-	}
-	if len(lines) == 0 {
-		return nil
-	}
-
-	fmt.Fprintln(w, "\nNetworkPolicy:")
-	for line := range strings.Lines(strings.Join(lines, "")) {
-		if _, err := display.Printf(w, "%s\n", strings.TrimSuffix(line, "\n")); err != nil {
-			return err
-		}
-	}
-	return nil
+	return t.Flush()
 }
 
 func writePath(w io.Writer, trace api.PacketExplanation, path api.PacketPath) {

@@ -259,6 +259,7 @@ interface ApiPacketExplanation {
   from: ApiPacketEnd;
   to: string;
   reach?: ApiReach;
+  warnings?: string[];
   steps: ApiPacketStep[] | null;
   paths: ApiPacketPath[] | null;
   notes?: string[];
@@ -266,6 +267,7 @@ interface ApiPacketExplanation {
 
 interface ApiPacketPath {
   share: number;
+  verdict?: string;
   outcome: string;
   reason?: string;
   destination: string;

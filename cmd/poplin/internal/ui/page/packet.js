@@ -3,12 +3,22 @@
 import { ask, orRefusal, Refusal } from "./daemon.js";
 import { h } from "./dom.js";
 import { addressAndPort, clock, count, percent, place } from "./format.js";
-import { badge, code, failure, field, local, nodeLink, note, podLink, prose, section, table } from "./parts.js";
+import { badge, code, failure, field, local, mark, nodeLink, note, podLink, prose, section, table, unbroken } from "./parts.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {{trace: ApiPacketExplanation | Refusal, time: Date}} Answer */
 
 const maxPaths = 20;
+
+/** @type {Map<string | undefined, string>} */
+const levels = new Map([["passes", "good"], ["partly", "warning"], ["unknown", "pending"], ["fails", "critical"]]);
+
+const titles = new Map([
+  ["passes", "The connection gets through"],
+  ["partly", "Only some connections get through"],
+  ["unknown", "The documents do not tell whether the connection gets through"],
+  ["fails", "The connection fails"],
+]);
 
 /**
  * The daemon traces a packet between two rounds, so the answer is kept until the user asks again.
@@ -51,18 +61,18 @@ export async function showPacket({ from, to }, overview) {
   const senders = (pods.pods ?? []).map((p) => h("option", { value: `${p.namespace}/${p.name}` }));
 
   const content = [
-    h("div", { class: "heading" }, h("h1", {}, "Trace a packet"), local(overview.node)),
-    note("Follows the first packet of a connection through the rules and routes of this node. Nothing is sent."),
+    h("h1", {}, "Trace a packet"),
+    note("Says whether a connection gets through the cluster, and what the rules of this node do with it. Nothing is sent."),
     h(
       "form",
       { class: "fields", "data-key": "form", "data-view": "packet" },
       field("from", "From: a pod, a node or an address", from, { list: "senders", placeholder: "this host" }),
-      field("to", "To: NAME:PORT or ADDRESS:PORT", to, { list: "targets", required: true }),
+      field("to", "To: NAME:PORT, ADDRESS:PORT or a URL", to, { list: "targets", required: true }),
       h("button", {}, "Trace"),
       h("datalist", { id: "senders" }, senders),
       h("datalist", { id: "targets" }, (services.services ?? []).flatMap(targets)),
     ),
-    answer && (answer.trace instanceof Refusal ? failure(answer.trace) : result(answer.trace, answer.time)),
+    answer && (answer.trace instanceof Refusal ? failure(answer.trace) : [verdict(answer.trace, answer.time), result(answer.trace)]),
   ];
   return { title: "Trace a packet", content };
 }
@@ -79,12 +89,45 @@ function targets(service) {
 }
 
 /**
+ * verdict shows the answer of the whole cluster, and where this node contradicts it.
  * @param {ApiPacketExplanation} trace
  * @param {Date} time
  * @returns {Child}
  */
-function result(trace, time) {
+function verdict({ reach, warnings, node }, time) {
+  if (!reach) {
+    return null; // daemons of 0.5.0 give none
+  }
+
+  const level = warnings ? "critical" : (levels.get(reach.verdict) ?? "pending");
+  const title = warnings ? `The rules of ${node} differ from the documents` : titles.get(reach.verdict);
+  const ways = (reach.ways ?? []).toSorted((a, b) => Number(a.verdict === "passes") - Number(b.verdict === "passes"));
+  const remedy = (/** @type {ApiReachWay} */ w) => w.remedy && h("p", { class: "remedy" }, h("b", {}, "Remedy: "), prose(w.remedy));
+
+  return section(
+    "Verdict",
+    note("at " + clock(time)),
+    h("p", { role: "status" }, h("b", { class: "marked" }, mark(level), title)),
+    (warnings ?? []).map((text) => h("p", {}, prose(text))),
+    table(ways.slice(0, maxPaths), (w) => `${w.server} ${w.reason}`, [
+      { title: "Server", cell: (w) => w.server && unbroken(w.server) },
+      { title: "By the documents", cell: (w) => badge(levels.get(w.verdict) ?? "pending", w.verdict) },
+    ], (w) => [w.reason && prose(w.reason), remedy(w)]),
+    ways.length > maxPaths && note(`and ${count(ways.length - maxPaths)} more`),
+  );
+}
+
+/**
+ * @param {ApiPacketExplanation} trace
+ * @returns {Child}
+ */
+function result(trace) {
   const paths = trace.paths ?? [];
+  const notes = (trace.notes ?? []).map((text) => note(prose(text)));
+  if (paths.length === 0) {
+    return section("No path through this node", local(trace.node), notes);
+  }
+
   const steps = (trace.steps ?? []).map((step, i) => ({ ...step, key: String(i) }));
   const groups = new Set(steps.flatMap((s) => (s.verdict?.startsWith("goto ") ? [s.elements?.at(-1)?.group] : [])));
   const service = [...groups].find((group) => group?.startsWith("service "));
@@ -107,10 +150,10 @@ function result(trace, time) {
 
   return section(
     paths.length === 1 ? "Path" : `${count(paths.length)} possible paths`,
-    note("at " + clock(time)),
+    local(trace.node),
     picture,
     paths.length > maxPaths && note(`and ${count(paths.length - maxPaths)} more`),
-    (trace.notes ?? []).map((text) => note(prose(text))),
+    notes,
     steps.length > 0 && h("details", {}, h("summary", {}, "Rules that match on all paths"), rules),
   );
 }
@@ -147,14 +190,14 @@ function hop(label) {
 function branch(path) {
   const arrives = path.outcome === "forwarded" || path.outcome === "delivered";
   const checks = path.policies ?? [];
-  const isDenied = checks.some((c) => c.verdict === "denied");
-  const level = !arrives || isDenied ? "critical" : path.reason || checks.some((c) => c.verdict === "audited") ? "warning" : "good";
+  const expected = levels.get(path.verdict) ?? (checks.some((c) => c.verdict === "denied") ? "critical" : "good");
+  const isInDoubt = path.reason || checks.some((c) => c.verdict === "audited");
+  const level = !arrives ? "critical" : expected === "good" && isInDoubt ? "warning" : expected;
+  const later = new Map([["critical", ", then stopped"], ["warning", ", then stopped in part"]]).get(expected) ?? "";
 
   const check = (/** @type {ApiPolicyCheck} */ c) => [
     badge(c.verdict === "allowed" ? "good" : c.verdict === "denied" ? "critical" : "warning", c.direction),
-    [" ", prose(c.message)],
-    c.fromDocuments && note(`${c.end.node} checks this. The answer comes from the documents.`),
-    c.remedy && h("p", { class: "remedy" }, h("b", {}, "Remedy: "), prose(c.remedy)),
+    [" ", c.verdict, " at ", unbroken(c.end.pod)],
   ];
 
   const hasEnd = arrives || path.translated || checks.length > 0;
@@ -163,7 +206,7 @@ function branch(path) {
     { class: level },
     hop([h("b", {}, percent(path.share)), arrives && path.link && ` via ${path.link}`]),
     stop(
-      badge(level, arrives && isDenied ? `${path.outcome}, then denied` : path.outcome),
+      badge(level, path.outcome + (arrives ? later : "")),
       hasEnd && [owner(path.endpoint), " ", code(path.destination.replace(/:0$/, ""))],
       path.masqueraded && note(["the source becomes ", code(path.source)]),
       path.reason && prose(path.reason),
