@@ -157,7 +157,7 @@ func TestCutOffComesFirst(t *testing.T) {
 	report(&s, record.Problem{Code: "cut-off", Subject: "peers", What: "no answer from b, c"}.WithSeverity())
 
 	o := overviewOf(t, s, api.Services{})
-	want := Verdict{Critical, "This node may be cut off", []string{"no answer from b, c", "n/down is down"}}
+	want := Verdict{Critical, "This node may be cut off", []string{"on a: no answer from b, c", "n/down is down"}}
 	if diff := cmp.Diff(want, o.Verdict); diff != "" || o.Problems[0].Code != "cut-off" {
 		t.Errorf("the first problem is %s\n%s", o.Problems[0].Code, diff)
 	}
