@@ -31,6 +31,9 @@ type RouteState struct {
 	Requests uint32 `json:"requests,omitempty"`
 	Errors   uint32 `json:"errors,omitempty"`
 
+	// Succeeded is the endpoint that has last answered with a status below 400. It is zero if none has in the RecentMinutes.
+	Succeeded netip.AddrPort `json:"succeeded,omitzero"`
+
 	LastError     Fault     `json:"lastError,omitzero"`
 	LastErrorTime time.Time `json:"lastErrorTime,omitzero"`
 

@@ -3,6 +3,7 @@ package outage
 import (
 	"cmp"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -56,6 +57,9 @@ type health struct {
 	minutes       [ingress.RecentMinutes]minute
 	lastError     ingress.Fault
 	lastErrorTime time.Time
+	// succeeded is the endpoint of the last success.
+	succeeded     netip.AddrPort
+	succeededTime time.Time
 }
 
 type minute struct {
@@ -118,6 +122,9 @@ func (r *Route) Record(x *Exchange, end Ending) {
 		m.errors++
 		h.lastError = cmp.Or(fault, ingress.Fault{Cause: ingress.NotForwarded})
 		h.lastErrorTime = now
+	} else if x.Answered && x.Status < 400 {
+		h.succeeded = x.Endpoint
+		h.succeededTime = now
 	}
 }
 
@@ -286,6 +293,10 @@ func (h *health) state(now time.Time) ingress.RouteState {
 	s := ingress.RouteState{LastError: h.lastError, LastErrorTime: h.lastErrorTime, Outage: h.history.Outage}
 	s.LoginOutage = h.history.LoginOutage
 	s.LoginIsOpen = h.openLogin.isOpen
+	if now.Sub(h.succeededTime) < ingress.RecentMinutes*time.Minute {
+		s.Succeeded = h.succeeded
+	}
+
 	for _, m := range h.minutes {
 		if age := now.Unix()/60 - m.number; age >= 0 && age < ingress.RecentMinutes {
 			s.Requests += m.requests

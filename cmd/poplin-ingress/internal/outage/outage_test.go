@@ -360,3 +360,15 @@ func TestLostProbeIsNoOutage(t *testing.T) {
 	eventually(t, "the probe", func() bool { return arrived.Load() >= 3 })
 	s.expectNoOutage()
 }
+
+func TestOnlyARecentSuccessNamesItsEndpoint(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, statuses{"": 404}.serve)
+	s.visit("/")
+	equal(t, "a success after 404", s.StateAt(time.Now()).Succeeded.IsValid(), false)
+
+	s.deploy(works)
+	s.visit("/")
+	eventually(t, "the success is reported", func() bool { return s.StateAt(time.Now()).Succeeded == s.app.Address })
+	equal(t, "an old success", s.StateAt(time.Now().Add(ingress.RecentMinutes*time.Minute)).Succeeded.IsValid(), false)
+}
