@@ -31,6 +31,8 @@ type Config struct {
 	Namespaces []*Namespace
 	// Ingresses are sorted by namespace and name, and include those of other classes. They are empty without Cluster.Ingress.Classes.
 	Ingresses []*Ingress
+	// Classless are those of the Ingresses whose class the Cluster lacks. It is empty if ignoreKinds names the kind.
+	Classless []*Ingress `json:"-"`
 	// Routes are the HTTP routes of the Cluster's ingress classes, sorted by class, host, path and match. No two agree in all four.
 	Routes []*Route
 	// Bypasses are the ways around the restrictions of Routes, including the intended ones.

@@ -103,6 +103,7 @@ func backendsAmong(services []*document) ingress.Services {
 func setRoutes(config *schema.Config, result ingress.Result) {
 	config.Routes = keepUnchanged(config.Routes, result.Routes)
 	config.Bypasses = result.Bypasses
+	config.Classless = result.Classless
 
 	if !slices.Equal(config.Ingresses, result.Ingresses) {
 		config.Ingresses = result.Ingresses

@@ -18,7 +18,10 @@ type Routes struct {
 
 // RouteClass is an ingress class.
 type RouteClass struct {
-	Name         string        `json:"name"`
+	Name string `json:"name"`
+	// Missing says that Ingresses name the class, but the Cluster lacks it. Name is "" for those that name none.
+	Missing bool `json:"missing,omitempty"`
+
 	Proxies      []Proxy       `json:"proxies"`
 	Routes       []Route       `json:"routes"`
 	Certificates []Certificate `json:"certificates"`
@@ -53,9 +56,14 @@ type Route struct {
 	// Login describes what clients need beside their address, and RateLimit how often each may ask.
 	Login     string `json:"login,omitempty"`
 	RateLimit string `json:"rateLimit,omitempty"`
-	// Failure says why requests fail: the route is not served, has no endpoints, or fails as a whole at a proxy.
-	// It is "" otherwise.
-	Failure  string        `json:"failure,omitempty"`
+	// Failure says why requests fail: the route is not served, has no endpoints, or fails as a whole at a proxy, or the
+	// documents keep the proxies from its backend. It is "" otherwise.
+	Failure string `json:"failure,omitempty"`
+	// Reach says whether the documents let the proxies reach the backend. Doubt says what speaks against it, or is "".
+	Reach Verdict `json:"reach,omitempty"`
+	Doubt string  `json:"doubt,omitempty"`
+	// Probed says that the endpoints pass a readiness probe on the port that gets the requests.
+	Probed   bool          `json:"probed,omitempty"`
 	Requests RouteRequests `json:"requests,omitzero"`
 }
 
@@ -65,6 +73,8 @@ type RouteRequests struct {
 	// route was failing.
 	Total  uint64 `json:"total"`
 	Errors uint64 `json:"errors"`
+	// Succeeded says that one of the current endpoints has answered one of them with a status below 400.
+	Succeeded bool `json:"succeeded,omitempty"`
 
 	// LastError is the cause of the latest error since the proxies started, and LastErrorNode the node of its proxy.
 	LastError     string    `json:"lastError,omitempty"`

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/poplin-net/poplin/schema"
@@ -24,6 +25,7 @@ type Tree struct {
 type Result struct {
 	// These are for the fields of schema.Config with the same names.
 	Ingresses    []*schema.Ingress
+	Classless    []*schema.Ingress
 	Routes       []*schema.Route
 	Certificates []schema.RouteCertificate
 	Bypasses     []schema.RouteBypass
@@ -75,6 +77,8 @@ func Resolve(tree Tree) Result {
 	}
 	if !tree.IgnoresOtherClasses {
 		c.warnOfOtherClasses(others)
+		isClassless := func(in *schema.Ingress) bool { return others[cmp.Or(in.Class, defaultClass(c.settings))] != nil }
+		out.Classless = lists.Filter(out.Ingresses, isClassless)
 	}
 
 	out.Certificates = c.certificatesOf(served)

@@ -16,7 +16,8 @@ import (
 )
 
 // RequestProblems reports the routes that have endpoints, but fail at a proxy of this node. Those with one cause are one
-// problem, and no document has more than one. The last report of a silent proxy stays in effect.
+// problem, and no document has more than one. The last report of a silent proxy stays in effect. A policy that denies the proxy
+// counts before any request has failed.
 func (p *Proxies) RequestProblems(snap round.Snapshot) (out []record.Problem) {
 	out = p.closureProblems(snap)
 
@@ -34,6 +35,7 @@ func (p *Proxies) RequestProblems(snap round.Snapshot) (out []record.Problem) {
 				reports[key] = routeReport{s, netns}
 			}
 		}
+		p.addDenied(reports, netns, all[netns].table.Class, snap)
 	}
 	if len(reports) == 0 {
 		return out

@@ -58,7 +58,8 @@ type Proxies struct {
 	prepared chan struct{}
 	reading  sync.Mutex // held while a report is read
 	// survey has the answers of the other nodes with proxies. They are asked only while a person looks at the routes.
-	survey questions.Recent[surveyAnswer]
+	survey    questions.Recent[surveyAnswer]
+	forecasts forecasts
 
 	mu        sync.Mutex
 	lastRound lastRound

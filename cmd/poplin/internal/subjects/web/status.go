@@ -21,13 +21,18 @@ func (p *Proxies) Routes(ctx context.Context, snap round.Snapshot) api.Routes {
 	out := api.Routes{APIVersion: api.APIVersion, Kind: "Routes", Node: r.in.Node, Classes: []api.RouteClass{}}
 	sums := p.sumRequests(ctx, snap)
 	running := p.running()
+	forecasts := p.forecasts.of(snap)
 	for i := range classes {
-		out.Classes = append(out.Classes, r.describeClass(&classes[i], running, sums))
+		out.Classes = append(out.Classes, r.describeClass(&classes[i], running, sums, forecasts))
 	}
+
+	out.Classes = append(out.Classes, r.missingClasses()...)
 	return out
 }
 
-func (r lastRound) describeClass(class *schema.IngressClass, running map[string]proxy, sums requestSums) api.RouteClass {
+func (r lastRound) describeClass(
+	class *schema.IngressClass, running map[string]proxy, sums requestSums, forecasts map[classBackend]forecast,
+) api.RouteClass {
 	c := r.config()
 	out := api.RouteClass{Name: class.Name, Proxies: []api.Proxy{}, Routes: []api.Route{}, Certificates: []api.Certificate{}}
 
@@ -50,7 +55,11 @@ func (r lastRound) describeClass(class *schema.IngressClass, running map[string]
 	}
 
 	for _, route := range routesOf(c, class) {
-		out.Routes = append(out.Routes, sums.addTo(r.describeRoute(route), route))
+		described := sums.addTo(r.describeRoute(route), route)
+		if route.Refusal == "" {
+			described = forecasts[classBackend{class.Name, route.Backend}].addTo(described)
+		}
+		out.Routes = append(out.Routes, described)
 	}
 
 	for _, wanted := range certificatesOf(c, class) {

@@ -36,6 +36,7 @@ func (p *Proxies) Components() []contract.Component {
 	return []contract.Component{
 		{Run: p.Run, Problems: p.Problems, Answer: p.Answer, Reports: map[string]contract.Report{"routes": routes}},
 		{Problems: RouteProblems},
+		{Problems: classlessProblems},
 		{Problems: BypassProblems},
 		{Problems: p.OpenLoginProblems},
 		{Problems: ClassProblems, Costly: true},

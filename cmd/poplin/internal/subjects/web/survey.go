@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"net/netip"
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round/questions"
@@ -43,6 +45,7 @@ type routeRequests struct {
 	classRoute
 	Requests      uint32    `json:"requests,omitempty"`
 	Errors        uint32    `json:"errors,omitempty"`
+	Succeeded     bool      `json:"succeeded,omitempty"`
 	LastError     string    `json:"lastError,omitempty"`
 	LastErrorTime time.Time `json:"lastErrorTime,omitzero"`
 	Outage        string    `json:"outage,omitempty"`
@@ -80,9 +83,15 @@ func (p *Proxies) ownAnswer() (a surveyAnswer) {
 		}
 
 		closed := d.closedRoutes(netns, local)
+		backends := map[ingress.RouteKey]string{}
+		for _, route := range local.table.Routes {
+			backends[route.Key()] = route.Backend
+		}
+
 		for _, s := range local.report.Routes {
 			r := routeRequests{classRoute: classRoute{local.table.Class, s.RouteKey}, Requests: s.Requests, Errors: s.Errors}
 			r.LoginIsOpen = s.LoginIsOpen
+			r.Succeeded = hasEndpoint(local.table, backends[s.RouteKey], s.Succeeded)
 			if s.LastError.Cause != "" {
 				r.LastError, _ = d.explain(netns, s.LastError)
 				r.LastErrorTime = s.LastErrorTime
@@ -101,6 +110,14 @@ func (p *Proxies) ownAnswer() (a surveyAnswer) {
 		}
 	}
 	return a
+}
+
+// hasEndpoint reports whether a backend still has an endpoint. A success at a former one says nothing about a new targetPort.
+func hasEndpoint(t *ingress.Table, backend string, endpoint netip.AddrPort) bool {
+	if external, found := t.ExternalNames[backend]; found {
+		return endpoint.IsValid() && endpoint.Port() == external.Port
+	}
+	return slices.ContainsFunc(t.Backends[backend], func(e ingress.Endpoint) bool { return e.Address == endpoint })
 }
 
 // askPeers returns recent answers by node.
@@ -160,6 +177,7 @@ func (p *Proxies) sumRequests(ctx context.Context, snap round.Snapshot) requestS
 func (s *routeSum) add(node string, r routeRequests) {
 	s.requests.Total += uint64(r.Requests)
 	s.requests.Errors += uint64(min(r.Errors, r.Requests))
+	s.requests.Succeeded = s.requests.Succeeded || r.Succeeded
 	s.loginIsOpen = s.loginIsOpen || r.LoginIsOpen
 
 	if at := notInFuture(r.LastErrorTime); r.LastError != "" && at.After(s.requests.LastErrorTime) {

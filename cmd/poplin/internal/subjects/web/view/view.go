@@ -33,7 +33,7 @@ func routesSummary(routes api.Routes) string {
 		display.Printf(&summary, "%s %v %v\n", class.Name, class.Proxies, class.Certificates)
 		for _, r := range class.Routes {
 			percent := errorPercent(r.Requests)
-			r.Requests = api.RouteRequests{LastError: r.Requests.LastError}
+			r.Requests = api.RouteRequests{LastError: r.Requests.LastError, Succeeded: r.Doubt != "" && r.Requests.Succeeded}
 			display.Printf(&summary, "%v %d\n", r, percent)
 		}
 	}
@@ -50,7 +50,11 @@ func writeRoutes(w io.Writer, routes api.Routes, now time.Time) error {
 		if i > 0 {
 			fmt.Fprintln(t)
 		}
-		display.Printf(t, "Class %s: %s\n", class.Name, proxiesText(class.Proxies))
+		if class.Missing {
+			display.Printf(t, "Class %s: spec.ingress of the Cluster lacks it\n", display.OrDash(class.Name))
+		} else {
+			display.Printf(t, "Class %s: %s\n", class.Name, proxiesText(class.Proxies))
+		}
 		writeRouteTable(t, class.Routes)
 		writeLastErrors(t, class, now)
 		writeCertificates(t, class.Certificates, routes.Node, now)
@@ -105,6 +109,8 @@ func writeRouteTable(w io.Writer, routes []api.Route) {
 	for _, r := range routes {
 		if r.Failure != "" {
 			display.Printf(w, "%s fails: %s\n", r.URL, r.Failure)
+		} else if r.Doubt != "" && (r.Reach == api.Partly || (r.Reach == api.Unknown && !r.Requests.Succeeded)) {
+			display.Printf(w, "%s may fail: %s\n", r.URL, r.Doubt)
 		}
 	}
 }
