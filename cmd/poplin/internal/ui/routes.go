@@ -80,7 +80,7 @@ func handleAPI(mux *http.ServeMux, d Daemon) {
 		return readProjects(ctx, d)
 	}))
 	mux.Handle("GET /api/ports", route(surveys, func(ctx context.Context, _ url.Values) (firewall.Ports, error) { return d.Ports(ctx) }))
-	mux.Handle("GET /api/routes", route(polls, func(ctx context.Context, _ url.Values) (api.Routes, error) { return d.Routes(ctx) }))
+	mux.Handle("GET /api/routes", route(polls, func(ctx context.Context, _ url.Values) (RouteList, error) { return readRoutes(ctx, d) }))
 
 	mux.Handle("GET /api/service", route(polls, func(ctx context.Context, query url.Values) (api.ServiceExplanation, error) {
 		name, err := schema.ParseName(query.Get("name"))

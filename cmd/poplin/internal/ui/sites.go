@@ -3,7 +3,6 @@ package ui
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -21,10 +20,11 @@ const maxSites = 12
 // Sites is the part of the first screen for which the daemon asks other nodes. It is not in Overview, which every view
 // reads once a second, and which must not wait for a silent node.
 type Sites struct {
-	// Sites has the first of Total, the worst first. Working counts those of all whose level is Good.
+	// Sites has the first of Total, the worst first. Working and Unknown count those of all whose level is Good and Pending.
 	Sites   []Site `json:"sites"`
 	Total   int    `json:"total"`
 	Working int    `json:"working"`
+	Unknown int    `json:"unknown"`
 
 	// Projects counts all projects, and ProjectsOK those whose level is Good. Troubled has the first that need an operator.
 	Projects   int              `json:"projects"`
@@ -44,12 +44,6 @@ type Site struct {
 	// Reason explains the level. A site that works may have one, too.
 	Reason   string           `json:"reason"`
 	Projects []ProjectSummary `json:"projects"`
-}
-
-// finding is one fact about a site.
-type finding struct {
-	level  Level
-	reason string
 }
 
 // worstFirst orders levels by urgency.
@@ -83,10 +77,7 @@ func readSites(ctx context.Context, d Daemon) (Sites, error) {
 }
 
 func newSites(routes api.Routes, alerts api.Alerts, projects []api.Project, owners owners) Sites {
-	problems := map[string][]record.Problem{}
-	for _, a := range slices.Concat(alerts.Alerts, alerts.Others) {
-		problems[a.Problem.Subject] = append(problems[a.Problem.Subject], a.Problem)
-	}
+	problems := problemsBySubject(alerts)
 
 	var sites []Site
 	for host, routes := range routesByHost(routes) {
@@ -111,6 +102,7 @@ func newSites(routes api.Routes, alerts api.Alerts, projects []api.Project, owne
 		Sites:      sites[:min(len(sites), maxSites)],
 		Total:      len(sites),
 		Working:    lists.Count(sites, func(s Site) bool { return s.Level == Good }),
+		Unknown:    lists.Count(sites, func(s Site) bool { return s.Level == Pending }),
 		Projects:   len(summaries),
 		ProjectsOK: lists.Count(summaries, func(p ProjectSummary) bool { return p.Level == Good }),
 		Troubled:   troubled[:min(len(troubled), maxSites)],
@@ -168,36 +160,27 @@ func entranceOf(routes []siteRoute) string {
 	return slices.MinFunc(routes, compare).entrance()
 }
 
+// newSite gives a site the worst verdict of its routes. One route that works is evidence for those that nobody has asked for.
 func newSite(host string, routes []siteRoute, problems map[string][]record.Problem, owners owners) Site {
-	var total, failed uint64
-	for _, r := range routes {
-		total += r.Requests.Total
-		failed += r.Requests.Errors
-	}
-
 	var findings []finding
 	projects := map[schema.Name]ProjectSummary{}
 	for _, r := range routes {
-		own := r.judge(problems)
-		if len(routes) > 1 && r.Failure != "" {
+		own := r.verdict(routes, problems)
+		if len(routes) > 1 && r.Failure != "" && own.reason == r.Failure {
 			own.reason = strings.TrimSpace(r.path) + ": " + own.reason
 		}
-		findings = append(findings, judgeProxies(r.class, problems), own, judgeCertificate(r.certificate, problems, total > failed))
+		findings = append(findings, own)
 
 		for _, p := range owners[serviceOf(r.Route)] {
 			projects[p.Name] = p
 		}
 	}
 
-	failures := fmt.Sprintf("%d of %s failed in the last 5 minutes", failed, schema.Plural(int(total), "request"))
-	if failed > 0 && failed == total {
-		findings = append(findings, finding{Warning, failures})
+	if slices.ContainsFunc(routes, func(r siteRoute) bool { return r.Backend != "" && r.hasEvidence() }) {
+		findings = slices.DeleteFunc(findings, func(f finding) bool { return f == unproven })
 	}
 
-	worst := slices.MinFunc(findings, func(a, b finding) int { return worstFirst(a.level, b.level) })
-	if failed > 0 && worst.level == Good {
-		worst.reason = failures
-	}
+	worst := slices.MinFunc(findings, compareFindings)
 	return Site{entranceOf(routes), host, worst.level, worst.reason, slices.SortedFunc(maps.Values(projects), compareSummaries)}
 }
 
@@ -206,76 +189,4 @@ func serviceOf(r api.Route) schema.Name {
 	name, _, _ := strings.Cut(r.Backend, ":")
 	namespace, name, _ := strings.Cut(name, "/")
 	return schema.Name{Namespace: namespace, Name: name}
-}
-
-// judge returns the failure of a route, or a problem that names it. The subject of that is a document, which may have other hosts.
-func (r siteRoute) judge(problems map[string][]record.Problem) finding {
-	if r.Failure != "" {
-		return finding{Critical, r.Failure}
-	}
-
-	_, document, _ := strings.Cut(r.Document, " ")
-	for _, p := range problems["route "+document] {
-		switch {
-		case !strings.Contains(p.What, r.URL):
-		case p.IsAlert():
-			return finding{Critical, p.What}
-		case p.Code == "route-only-errors":
-			return finding{Warning, p.What}
-		}
-	}
-
-	if r.ExternalName != "" && r.Requests.Total == 0 {
-		return finding{Pending, "no recent request shows whether " + r.ExternalName + " answers"}
-	}
-	return finding{level: Good}
-}
-
-func judgeProxies(class *api.RouteClass, problems map[string][]record.Problem) finding {
-	if !slices.ContainsFunc(class.Proxies, func(p api.Proxy) bool { return p.Running }) {
-		return finding{Critical, "no proxy is running"}
-	}
-
-	own := problems["class "+class.Name]
-	if p := lists.First(own, func(p record.Problem) bool { return p.Code == "proxy-unreachable" }); p.What != "" {
-		return finding{Critical, p.What}
-	}
-	if p := lists.First(own, func(p record.Problem) bool { return p.Code == "proxy-lacks-family" }); p.What != "" {
-		return finding{Warning, p.What}
-	}
-
-	if down := lists.Filter(class.Proxies, func(p api.Proxy) bool { return !p.Running }); len(down) > 0 {
-		return finding{Warning, "no proxy is running on " + record.JoinNames(lists.Map(down, func(p api.Proxy) string { return p.Node }))}
-	}
-	if p := lists.First(class.Proxies, func(p api.Proxy) bool { return p.Uncounted != "" }); p.Uncounted != "" {
-		return finding{Pending, fmt.Sprintf("requests of the proxy on %s are missing: %s", p.Node, p.Uncounted)}
-	}
-	return finding{level: Good}
-}
-
-// judgeCertificate combines the state at the proxy of this node with the alerts of all proxies. A node without a proxy
-// cannot see that a certificate is pending, so it needs answered requests as evidence.
-func judgeCertificate(c api.Certificate, problems map[string][]record.Problem, hasAnswered bool) finding {
-	own := slices.Concat(problems["certificate "+c.Name], problems["certificate "+c.CoveredBy])
-	missing := lists.First(own, func(p record.Problem) bool { return p.Code == "certificate-missing" })
-
-	switch {
-	case c.Name == "":
-		return finding{level: Good}
-	case c.State == "expired":
-		return finding{Critical, "the certificate has expired"}
-	case c.State == "failed":
-		return finding{Critical, "no certificate: " + c.Failure}
-	case missing.What != "":
-		return finding{Critical, missing.What}
-	case len(own) > 0:
-		return finding{Warning, own[0].What}
-	case c.State == "expiring":
-		return finding{Warning, "the certificate expires soon"}
-	case c.State == "pending":
-		return finding{Pending, "the certificate has not arrived yet"}
-	case c.State != "valid" && !hasAnswered:
-		return finding{Pending, "no recent request, and only a node with a proxy knows the certificate"}
-	}
-	return finding{level: Good}
 }

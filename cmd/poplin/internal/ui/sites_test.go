@@ -28,12 +28,19 @@ type shop struct {
 
 func inDefault(name string) schema.Name { return schema.Name{Namespace: "default", Name: name} }
 
+// probed returns a route whose endpoints pass a probe.
+func probed(r api.Route) api.Route {
+	r.Reach, r.Probed = api.Passes, true
+	return r
+}
+
 func newShop() *shop {
+	route := api.Route{URL: "https://shop.test/*", Document: "Ingress default/shop", Backend: "default/web:80"}
 	return &shop{
 		class: api.RouteClass{
 			Name:         "public",
 			Proxies:      []api.Proxy{{Node: "a", Running: true}},
-			Routes:       []api.Route{{URL: "https://shop.test/*", Document: "Ingress default/shop", Backend: "default/web:80"}},
+			Routes:       []api.Route{probed(route)},
 			Certificates: []api.Certificate{{Name: "shop.test", State: "valid"}},
 		},
 		projects: []api.Project{{
@@ -72,7 +79,7 @@ func (s *shop) report(code record.ProblemCode, subject, what string) {
 
 func (s *shop) add(url, failure string) {
 	route := api.Route{URL: url, Document: "Ingress default/shop", Backend: "default/x:80", Failure: failure}
-	s.class.Routes = append(s.class.Routes, route)
+	s.class.Routes = append(s.class.Routes, probed(route))
 }
 
 var siteCases = []struct {
@@ -103,7 +110,26 @@ var siteCases = []struct {
 		s.add("http://a.test/*", "")
 		s.report("route-failing", "route default/shop", "https://shop.test/* fails")
 	}, "critical: /* fails [shop ok]; http://a.test good"},
-	{func(s *shop) { s.class.Routes[0].ExternalName = "nas" }, "pending: no recent request shows whether nas answers [shop ok]"},
+	{func(s *shop) {
+		s.class.Routes[0].ExternalName, s.class.Routes[0].Probed = "nas", false
+	}, "pending: no recent request shows whether nas answers [shop ok]"},
+
+	{func(s *shop) { s.class.Routes[0].Probed = false }, "pending: no recent request or probe has succeeded [shop ok]"},
+	{func(s *shop) {
+		s.class.Routes[0].Probed, s.class.Routes[0].Requests.Total = false, 3 // redirects to HTTPS
+	}, "pending: no recent request or probe has succeeded [shop ok]"},
+	{func(s *shop) {
+		s.class.Routes[0].Probed, s.class.Routes[0].Requests = false, api.RouteRequests{Total: 1, Succeeded: true}
+	}, "good [shop ok]"},
+	{func(s *shop) {
+		s.add("https://shop.test/api/*", "")
+		s.class.Routes[1].Probed = false
+	}, "good [shop ok]"},
+	{func(s *shop) { s.class.Routes[0].Reach, s.class.Routes[0].Doubt = api.Unknown, "no port" }, "pending: no port [shop ok]"},
+	{func(s *shop) { s.class.Routes[0].Reach, s.class.Routes[0].Doubt = api.Partly, "denied" }, "warning: denied [shop ok]"},
+	{func(s *shop) {
+		s.class.Missing, s.class.Proxies, s.class.Routes[0].Failure = true, nil, "no such class"
+	}, "critical: no such class [shop ok]"},
 
 	{func(s *shop) { s.class.Certificates[0].State = "expired" }, "critical: the certificate has expired [shop ok]"},
 	{func(s *shop) { s.class.Certificates[0].State = "pending" }, "pending: the certificate has not arrived yet [shop ok]"},
@@ -117,7 +143,7 @@ var siteCases = []struct {
 	}, "pending: no recent request, and only a node with a proxy knows the certificate [shop ok]"},
 	{func(s *shop) {
 		s.class.Certificates[0].State = "unknown"
-		s.class.Routes[0].Requests.Total = 1
+		s.class.Routes[0].Requests = api.RouteRequests{Total: 1, Succeeded: true}
 	}, "good [shop ok]"},
 
 	{func(s *shop) {
@@ -155,12 +181,32 @@ func TestSites(t *testing.T) {
 	}
 }
 
+// TestViewsAgree checks that a site with one route has the verdict of that route.
+func TestViewsAgree(t *testing.T) {
+	for i, c := range siteCases {
+		daemon := newShop()
+		if c.change(daemon); len(daemon.class.Routes) != 1 || daemon.routesErr != nil {
+			continue
+		}
+
+		sites, err := readSites(t.Context(), daemon)
+		check(t, err)
+		routes, err := readRoutes(t.Context(), daemon)
+		check(t, err)
+
+		want := RouteVerdict{sites.Sites[0].Level, sites.Sites[0].Reason}
+		if got := routes.Verdicts["public "+daemon.class.Routes[0].URL]; got != want {
+			t.Errorf("case %d: got %v, want %v", i, got, want)
+		}
+	}
+}
+
 func TestManySites(t *testing.T) {
 	daemon := newShop()
 	daemon.projects[0].Hosts[0].State = api.ProjectFailed
 	for i := range 500 {
 		route := api.Route{URL: fmt.Sprintf("http://%d.test/*", i), Backend: fmt.Sprint("default/s", i)}
-		daemon.class.Routes = append(daemon.class.Routes, route)
+		daemon.class.Routes = append(daemon.class.Routes, probed(route))
 	}
 	daemon.add("http://z.test/*", "refused")
 	daemon.selectors = map[string]map[string]string{"x": {composeProjectLabel: "store"}}

@@ -25,7 +25,7 @@ func TestTypes(t *testing.T) {
 	d := declarations{}
 	for _, value := range []any{
 		Overview{}, api.Pods{}, api.Services{}, api.ServiceExplanation{}, api.History{}, api.Policies{}, api.PacketExplanation{},
-		api.Routes{}, ProjectList{}, Sites{}, firewall.Ports{},
+		RouteList{}, ProjectList{}, Sites{}, firewall.Ports{},
 	} {
 		d.name(reflect.TypeOf(value))
 	}

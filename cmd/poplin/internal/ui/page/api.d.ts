@@ -444,29 +444,40 @@ interface ApiRoute {
   login?: string;
   rateLimit?: string;
   failure?: string;
+  reach?: string;
+  doubt?: string;
+  probed?: boolean;
   requests?: ApiRouteRequests;
 }
 
 interface ApiRouteClass {
   name: string;
+  missing?: boolean;
   proxies: ApiProxy[] | null;
   routes: ApiRoute[] | null;
   certificates: ApiCertificate[] | null;
 }
 
+interface ApiRouteList {
+  apiVersion: string;
+  kind: string;
+  node: string;
+  classes: ApiRouteClass[] | null;
+  verdicts: Record<string, ApiRouteVerdict> | null;
+}
+
 interface ApiRouteRequests {
   total: number;
   errors: number;
+  succeeded?: boolean;
   lastError?: string;
   lastErrorTime?: string;
   lastErrorNode?: string;
 }
 
-interface ApiRoutes {
-  apiVersion: string;
-  kind: string;
-  node: string;
-  classes: ApiRouteClass[] | null;
+interface ApiRouteVerdict {
+  level: string;
+  reason: string;
 }
 
 interface ApiService {
@@ -520,6 +531,7 @@ interface ApiSites {
   sites: ApiSite[] | null;
   total: number;
   working: number;
+  unknown: number;
   projects: number;
   projectsOK: number;
   troubled: ApiProjectSummary[] | null;

@@ -8,7 +8,7 @@
  * @property {ApiServiceExplanation} service
  * @property {ApiHistory} history
  * @property {ApiPolicies} policies
- * @property {ApiRoutes} routes
+ * @property {ApiRouteList} routes
  * @property {ApiProjectList} projects
  * @property {ApiSites} sites
  * @property {ApiFirewallPorts} ports

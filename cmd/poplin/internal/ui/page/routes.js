@@ -6,8 +6,12 @@ import { amount, clock } from "./format.js";
 import {
   badge, code, field, filters, labelled, link, local, mark, nodeLink, note, pager, pageSize, prose, section, table, unbroken,
 } from "./parts.js";
+import { siteStates } from "./sites.js";
 
 const certificateLevels = new Map([["valid", "good"], ["pending", "pending"], ["unknown", "pending"], ["expiring", "warning"]]);
+const worstFirst = ["critical", "warning", "pending", "good"];
+
+/** @typedef {OfClass<ApiRoute> & ApiRouteVerdict} JudgedRoute */
 
 /**
  * @template T
@@ -28,11 +32,14 @@ export async function showRoutes(query) {
   const matches = (/** @type {string[]} */ ...texts) => words.every((word) => texts.join(" ").toLowerCase().includes(word));
   const offset = Number(query.offset) || 0;
 
+  /** @type {(c: ApiRouteClass, r: ApiRoute) => ApiRouteVerdict} */
+  const verdictOf = (c, r) => report.verdicts?.[`${c.name} ${r.url}`] ?? { level: "pending", reason: "" };
+
   // What fails comes first, so that it is on the first page.
   const routes = classes
-    .flatMap((c) => (c.routes ?? []).map((r) => ({ ...r, className: c.name })))
+    .flatMap((c) => (c.routes ?? []).map((r) => ({ ...r, className: c.name, ...verdictOf(c, r) })))
     .filter((r) => matches(r.url, r.backend, r.document, r.className))
-    .sort((a, b) => Number(!a.failure) - Number(!b.failure));
+    .sort((a, b) => worstFirst.indexOf(a.level) - worstFirst.indexOf(b.level) || Number(!a.failure) - Number(!b.failure));
   const certificates = classes
     .flatMap((c) => (c.certificates ?? []).map((certificate) => ({ ...certificate, className: c.name })))
     .filter((c) => matches(c.name, c.className))
@@ -44,7 +51,7 @@ export async function showRoutes(query) {
     routes.length > 0 ? routeTable(routes.slice(offset, offset + pageSize)) : note("No route was found."),
     pager("routes", query, routes.length),
     classes.map(uncountedNotes),
-    section("Proxies", null, proxyTable(classes)),
+    section("Proxies", null, proxyTable(classes.filter((c) => !c.missing))),
     certificates.length > 0 && section("Certificates", local(report.node), certificateTable(certificates)),
   ];
   return { title: "Routes", content };
@@ -61,7 +68,7 @@ function shortList(values) {
 }
 
 /**
- * @param {OfClass<ApiRoute>[]} routes
+ * @param {JudgedRoute[]} routes
  * @returns {HTMLElement}
  */
 function routeTable(routes) {
@@ -70,9 +77,9 @@ function routeTable(routes) {
   const clients = (/** @type {ApiRoute} */ r) =>
     [ranges(r), r.login && `with ${r.login}`, r.rateLimit && `under ${r.rateLimit}`].filter(Boolean).join(", ");
 
-  /** @type {import("./parts.js").Column<OfClass<ApiRoute>>[]} */
+  /** @type {import("./parts.js").Column<JudgedRoute>[]} */
   const columns = [
-    { title: "URL", cell: (r) => h("b", { class: "marked" }, mark(r.failure ? "critical" : "good"), unbroken(r.url)) },
+    { title: "URL", cell: (r) => h("b", { class: "marked" }, mark(r.level), unbroken(r.url)) },
     { title: "Class", cell: (r) => r.className },
     { title: "Backend", cell: (r) => r.backend && link("service", { name: r.backend.split(":")[0] }, unbroken(r.backend)) },
     { title: "Endpoints", cell: (r) => unbroken(r.externalName) ?? endpointList(r.endpoints ?? []) },
@@ -81,11 +88,20 @@ function routeTable(routes) {
   ];
 
   return table(routes, (r) => `${r.className} ${r.url}`, columns, (r) => [
-    labelled("Fails", r.failure),
+    labelled(capitalized(siteStates.get(r.level) ?? ""), r.reason),
+    r.failure !== r.reason && labelled("Route", r.failure),
     labelled("Target", r.target),
     labelled("Clients", clients(r)),
     labelled("Last error", r.requests && lastError(r.requests)),
   ]);
+}
+
+/**
+ * @param {string} word
+ * @returns {string}
+ */
+function capitalized(word) {
+  return word.charAt(0).toUpperCase() + word.slice(1);
 }
 
 /**

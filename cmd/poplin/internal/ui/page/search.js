@@ -54,7 +54,7 @@ export async function showSearch({ search = "" }, overview) {
 /**
  * findRoutes returns the routes whose URL, backend or document has all words. A word may also be a host name that a wildcard covers,
  * or a URL that was copied from a browser.
- * @param {ApiRoutes} report
+ * @param {ApiRouteList} report
  * @param {string[]} words
  * @returns {ApiRoute[]}
  */

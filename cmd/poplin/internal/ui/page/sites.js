@@ -10,7 +10,8 @@ import { badge, link, mark, note, prose, section, siteLink, table, unbroken } fr
 /** patience is for how many milliseconds the first screen waits for the sites. A silent node delays them for seconds. */
 const patience = 250;
 
-const states = new Map([["good", "works"], ["pending", "unknown"], ["warning", "at risk"], ["critical", "fails"]]);
+/** siteStates has the word for each level of a site or a route. */
+export const siteStates = new Map([["good", "works"], ["pending", "unknown"], ["warning", "at risk"], ["critical", "fails"]]);
 
 /** @type {ApiSites | Error | undefined} */
 let last;
@@ -70,9 +71,10 @@ export function siteSection(report) {
   }
 
   const more = report.total - report.sites.length;
+  const unknown = report.unknown > 0 ? `, ${count(report.unknown)} unknown` : "";
   return section(
     "Sites",
-    [note(`${count(report.working)} of ${count(report.total)} working`), link("routes", {}, "All routes")],
+    [note(`${count(report.working)} of ${count(report.total)} working${unknown}`), link("routes", {}, "All routes")],
     table(report.sites, (s) => s.host, [
       { title: "URL", cell: (s) => h("b", { class: "marked" }, mark(s.level), siteLink(s.url)) },
       { title: "State", cell: siteState },
@@ -91,7 +93,7 @@ function siteState(site) {
   const maxLength = 140;
   const reason = site.reason.length > maxLength ? site.reason.slice(0, maxLength).replace(/\s+\S*$/, "") + " …" : site.reason;
 
-  return [link("routes", { search: site.host }, badge(site.level, states.get(site.level))), " ", prose(reason)];
+  return [link("routes", { search: site.host }, badge(site.level, siteStates.get(site.level))), " ", prose(reason)];
 }
 
 /**
