@@ -71,6 +71,15 @@ func IsPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !IsBehindNAT(a) && !isExample
 }
 
+// NonPublicRanges returns the ranges of the unicast addresses that IsPublic refuses.
+func NonPublicRanges() []netip.Prefix {
+	out := append([]netip.Prefix{carrierNAT}, exampleLANs...)
+	for _, text := range []string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "169.254.0.0/16", "fc00::/7", "fe80::/10"} {
+		out = append(out, netip.MustParsePrefix(text))
+	}
+	return out
+}
+
 // HasFamily reports whether one of some ranges is of a family.
 func HasFamily(ranges []netip.Prefix, f Family) bool {
 	return slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return FamilyOf(p.Addr()) == f })

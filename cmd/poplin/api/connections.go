@@ -42,6 +42,10 @@ type ConnectionChange struct {
 	Before Verdict `json:"before"`
 	After  Verdict `json:"after"`
 
+	// Incidental says that no document asks for these connections, so that the change is not harmful by itself. The client
+	// is the server or the server's own node, or the port is a spare node port, or one of a host that no document uses.
+	Incidental bool `json:"incidental,omitempty"`
+
 	// Pods (NAMESPACE/NAME), Nodes and Addresses are the clients. Addresses stands only for hosts outside of the cluster.
 	Pods      []string       `json:"pods,omitempty"`
 	Nodes     []string       `json:"nodes,omitempty"`

@@ -3,6 +3,7 @@
 //	plan.go, notes.go   the plan for one node: admission and a round that stop before the kernel
 //	state.go            what another host needs to plan for a node
 //	consequences.go     what the cluster gains and loses; the other files each compare one part of it
+//	connections.go      the connections that end or begin
 //	documents.go        the same without a node
 //	consequence/        how this package and the subjects collect consequences
 package plan
@@ -85,6 +86,11 @@ func Compute(in Input) (api.Plan, error) {
 		Withheld: withheld, Problems: append(misfits(in.Next), result.Problems...),
 		Notes: append(planNotes(in.Current, inputs, result), unknownOfPeers(in.Current, in.Next, result)...),
 	}
+	p.Errors = slices.Concat(p.Errors, in.Subjects.Errors(documents.Config))
+	if in.Current.Digest != "" {
+		AddConnections(&p, networkOf(in.Current.Config, in.Result, in.Subjects.Firewalls), networkOf(next.Config, result, in.Subjects.Firewalls))
+	}
+
 	p.Problems = slices.Concat(p.Problems, report.PlannedProblems(next))
 	p.Problems = problems.WithSeverities(p.Problems)
 	for _, c := range conflicts {

@@ -155,7 +155,8 @@ type owners struct {
 	nodes     map[netip.Addr]*node // the underlay, and the addresses of a host in its subnets
 	services  map[netip.Addr][]*schema.Service
 	nodePorts map[port]*schema.Service
-	// announcers is nil until it is needed.
+	// announcers and labels are nil until they are needed.
+	labels     map[[2]string][]schema.Name
 	announcers map[netip.Addr]string
 }
 

@@ -1,11 +1,13 @@
 package reach
 
 import (
+	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -137,6 +139,17 @@ func (n *Network) Servers(t Target) (out []Server, path string) {
 		return lists.AppendNew(nil, out...), n.webIndex().compiled[route].Target(t.URL.Path)
 	}
 
+	if server := n.pods[t.Pod]; server != nil {
+		p := packet{Network: n, protocol: t.Protocol, family: n.families()[0]}
+		return []Server{p.serverOf(p.podEndpoint(server, t.Port))}, ""
+	}
+	if s := lists.Search(n.config.Services, t.Service); s != nil && !s.Headless {
+		if port, found := findPort(s, t.Protocol, t.Port); found {
+			out = n.serversOf(s, port)
+		}
+		return out, ""
+	}
+
 	// A host dials its own ports, and the addresses of all Services, without a check that would end the way early.
 	for _, host := range n.managedNodes() {
 		if t.Node != "" && host.name != t.Node {
@@ -192,8 +205,7 @@ func (n *Network) dialedFor(server Server, visited map[Server]bool) (out []Targe
 func (n *Network) variantsOf(t Target) (out []Target) {
 	if t.Address.IsValid() {
 		out = []Target{t}
-		isAnnounced := func(s *schema.Service) bool { return slices.Contains(s.PoolIPs, t.Address) }
-		if slices.ContainsFunc(n.ownerIndex().services[t.Address], isAnnounced) {
+		if n.IsAnnounced(t.Address) {
 			for _, host := range n.managedNodes() {
 				t.Via = host.name
 				out = append(out, t)
@@ -246,67 +258,67 @@ func (n *Network) requestsFor(r *schema.Route, path string) (out []Target) {
 	return out
 }
 
-// Outsiders cuts a range of addresses into the pieces that the documents tell apart, and leaves out those of the cluster.
-// Any address of a piece gets the same answers as all others.
-func (n *Network) Outsiders(whole netip.Prefix, moreCuts ...netip.Prefix) []schema.AddrRange {
-	own := n.innerRanges()
-	for _, host := range n.nodes {
-		for _, a := range host.addresses {
-			own = append(own, exactly(a)...)
-		}
-	}
-	own = schema.Outermost(append(own, unusable...))
+// IsAnnounced reports whether an address is that of a load balancer which any node may announce.
+func (n *Network) IsAnnounced(a netip.Addr) bool {
+	return slices.ContainsFunc(n.ownerIndex().services[a], func(s *schema.Service) bool { return slices.Contains(s.PoolIPs, a) })
+}
 
-	pieces := split(schema.RangeOf(whole), slices.Concat(own, n.clientRanges(), moreCuts))
-	return slices.DeleteFunc(pieces, func(r schema.AddrRange) bool {
-		i, found := slices.BinarySearchFunc(own, r.First, func(p netip.Prefix, a netip.Addr) int { return p.Addr().Compare(a) })
-		return found || i > 0 && own[i-1].Contains(r.First)
+// HasFamily reports whether clients can dial a target in a family.
+func (n *Network) HasFamily(t Target, f schema.Family) bool {
+	s := cmp.Or(lists.Search(n.config.Services, t.Service), n.ownerIndex().nodePorts[port{t.Protocol, t.Port}])
+	switch {
+	case t.Address.IsValid():
+		return schema.FamilyOf(t.Address) == f
+	case s != nil && t.Pod.Name == "":
+		return slices.Contains(s.Families, f)
+	}
+	return slices.Contains(n.families(), f)
+}
+
+// Entrance names a target with the document that opens it. It is "" for the own address of a server.
+func (n *Network) Entrance(t Target) string {
+	at := port{t.Protocol, t.Port}
+	s := lists.First(n.ownerIndex().services[t.Address], func(s *schema.Service) bool {
+		_, found := findPort(s, t.Protocol, t.Port)
+		return found
 	})
+
+	switch host := n.node(t.Node); {
+	case t.URL.Path != "":
+		return t.String()
+	case t.Service.Name != "":
+		return fmt.Sprintf("the Service %s", t)
+	case s != nil:
+		return fmt.Sprintf("%s, an address of %s (%s)", t, s.Meta.Name, s.Place)
+	case host != nil && n.ownerIndex().nodePorts[at] != nil:
+		s = n.ownerIndex().nodePorts[at]
+		return fmt.Sprintf("%s, a node port of %s (%s)", t, s.Meta.Name, s.Place)
+	case host != nil && n.hostPortsOf(host)[at] != nil:
+		return fmt.Sprintf("its host port %s (%s)", t, n.hostPortsOf(host)[at][0].pod.Place)
+	case t.IsInner:
+		return "the host's address in the pod network"
+	}
+	return ""
 }
 
-// unusable has the ranges from which no other host sends.
-var unusable = lists.Map([]string{"0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3", "::/3", "ff00::/8"}, netip.MustParsePrefix)
+// Allowance is Way.Allowance. If the server has no rule at all, it names the document that lacks one.
+func (n *Network) Allowance(w Way) string {
+	var lack string
+	switch server, host := n.pods[w.Server.Pod], n.node(w.Server.Node); {
+	case server != nil && len(n.policiesOf(server, policy.Ingress)) > 0, host != nil && n.filterOf(host).IsOn():
+	case server != nil && server.Place.File != "":
+		lack = fmt.Sprintf("no NetworkPolicy isolates %s (%s)", server.Meta.Name, server.Place)
+	case server != nil:
+		lack = fmt.Sprintf("no NetworkPolicy isolates %s", server.Meta.Name)
+	case host != nil:
+		lack = fmt.Sprintf("the firewall of %s is off (%s)", host.name, n.config.Cluster.Place)
+	}
 
-// clientRanges returns all ranges by which a document tells clients apart.
-func (n *Network) clientRanges() []netip.Prefix {
-	c := n.config
-	out := slices.Concat(c.Cluster.ClientCIDRs, c.Cluster.Masquerade.Exclude)
-
-	addFirewall := func(f schema.Firewall) {
-		for _, e := range f.Allow {
-			out = append(out, e.From...)
-		}
+	switch {
+	case lack == "":
+		return w.Allowance()
+	case len(w.passed) == 0:
+		return lack
 	}
-	addFirewall(c.Cluster.Firewall)
-	for _, document := range c.Nodes {
-		addFirewall(document.Firewall)
-	}
-	out = slices.Concat(out, c.Cluster.Metrics.AllowFrom, c.Cluster.Gossip.AllowedCIDRs)
-
-	for _, p := range c.Policies {
-		out = appendBlocks(out, p.Ingress.Rules)
-	}
-	for _, s := range c.Services {
-		out = append(out, s.SourceRanges...)
-	}
-	for _, r := range c.Routes {
-		out = append(append(out, r.Allow...), r.Deny...)
-	}
-	for _, class := range c.Cluster.Ingress.Classes {
-		out = append(out, class.TrustedProxies...)
-	}
-	return out
-}
-
-// Covers reports whether the address of a pod or a node is in a range.
-func (n *Network) Covers(r netip.Prefix, c Client) api.Verdict {
-	family := schema.FamilyOf(r.Addr())
-	switch client, host := n.locate(c); {
-	case client != nil:
-		return n.isIn(n.podAddress(client, family), []netip.Prefix{r})
-	case host != nil && len(host.addresses) > 0 && !ofFamily(host.addresses, family).IsValid():
-		return api.Fails
-	default:
-		return n.isIn(underlayAddress(host, family), []netip.Prefix{r})
-	}
+	return w.Allowance() + "; " + lack
 }

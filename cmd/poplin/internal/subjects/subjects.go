@@ -17,16 +17,19 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
+	expectationsrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/expectations/rules"
 	firewallrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	firewallview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
 	membersrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/rules"
 	meshrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/rules"
+	policiesaccess "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	policiesrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/rules"
 	policiesview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
 	projectsrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/rules"
 	projectsview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
 	webrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/rules"
 	webview "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/view"
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -45,6 +48,7 @@ var list = []subject{
 	{guards: webrules.Guards, plan: webrules.Plan, view: webview.View},
 	{plan: membersrules.Plan},
 	{guards: firewallrules.Guards, plan: firewallrules.Plan, view: firewallview.View},
+	{guards: expectationsrules.Guards, plan: expectationsrules.Plan},
 }
 
 // Guards is what the subjects add to the decision about a revision.
@@ -52,6 +56,14 @@ var Guards guard.Subjects = lists.Map(list, func(s subject) guard.Rules { return
 
 // Firewalls gives package reach the firewalls of the hosts.
 var Firewalls reach.Firewalls = firewallrules.FilterOf
+
+// Assume returns the networks of two revisions from their documents alone, with the same stand-ins for containers.
+func Assume(before, after *schema.Config) (first, second *reach.Network) {
+	if len(after.Cluster.RuntimePods) > 0 {
+		before, after = policiesaccess.WithContainers(before, after)
+	}
+	return reach.Assume(before, Firewalls), reach.Assume(after, Firewalls)
+}
 
 // Plans is what the subjects add to plans.
 var Plans = consequence.Subjects{

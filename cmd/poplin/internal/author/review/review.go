@@ -173,7 +173,8 @@ func (c *Change) noteWarnings(before, after schema.Diagnostics) {
 
 // Plan returns what follows from the documents alone. It has no node, and no operations.
 func (c *Change) Plan() api.Plan {
-	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}, Errors: c.next.Config.Unsafe}
+	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}}
+	p.Errors = slices.Concat(c.next.Config.Unsafe, subjects.Plans.Errors(c.next.Config))
 
 	switch {
 	case c.base == nil:
@@ -187,6 +188,8 @@ func (c *Change) Plan() api.Plan {
 		return p
 	default:
 		p.From, p.Consequences = c.base.ID, plan.CompareDocuments(subjects.Plans, c.base.Config, c.next.Config)
+		before, after := subjects.Assume(c.base.Config, c.next.Config)
+		plan.AddConnections(&p, before, after)
 		c.decide(&p)
 		c.complete(&p)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -47,7 +48,8 @@ func NewCommand() *cobra.Command {
 			"The input must be the whole tree, including the Cluster document.\n\n" +
 			"The exit code is 3 if there are errors: a node would reject the documents, hold\n" +
 			"them back as unsafe, or refuse the files of a Project. A password that git\n" +
-			"would keep in plain text is an error, too.",
+			"would keep in plain text is an error, too, and so is an Expectation that does\n" +
+			"not hold.",
 		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -82,7 +84,7 @@ func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, outp
 		diagnostics = append(diagnostics, checkComposeFiles(ctx, tree, config)...)
 	}
 	if config != nil {
-		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
+		diagnostics = slices.Concat(diagnostics, hostfit.Warnings(config), subjects.Plans.Errors(config))
 	}
 
 	failsStrict := func(d schema.Diagnostic) bool { return !d.Advisory }

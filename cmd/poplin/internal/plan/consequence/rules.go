@@ -13,6 +13,8 @@ import (
 type Rules struct {
 	// Compare has the functions that add the subject's consequences to each plan.
 	Compare map[Section]func(*Comparison)
+	// Errors returns what the documents ask for and do not achieve. Such errors fail `poplin validate` and each plan.
+	Errors func(*schema.Config) schema.Diagnostics
 	// ComparePublished returns warnings about the ports that Projects publish. Only a plan in a clone has their files.
 	ComparePublished func(Projects) []api.Consequence
 	// Upgrade returns what closes when unchanged documents go from the previous release to this one.
@@ -40,6 +42,16 @@ type Subjects struct {
 	Guards guard.Subjects
 	// Firewalls lets it follow connections.
 	Firewalls reach.Firewalls
+}
+
+// Errors returns the errors of all subjects.
+func (s Subjects) Errors(c *schema.Config) (out schema.Diagnostics) {
+	for _, rules := range s.Rules {
+		if rules.Errors != nil {
+			out = append(out, rules.Errors(c)...)
+		}
+	}
+	return out
 }
 
 // Projects describes the Projects of a change, with what their compose files publish.

@@ -90,6 +90,11 @@ func Policies(before, after *schema.Config) []string {
 	return out
 }
 
+// Same reports whether two documents differ at most in their files and lines.
+func Same[T any](a, b *T) bool {
+	return reflect.DeepEqual(a, b) || sameExceptPlaces(reflect.ValueOf(*a), reflect.ValueOf(*b))
+}
+
 // compare names the documents that differ between two sorted lists.
 func compare[T any](kind string, before, after []*T, name func(*T) schema.Name) Kind {
 	out := Kind{Kind: kind}
@@ -101,7 +106,7 @@ func compare[T any](kind string, before, after []*T, name func(*T) schema.Name) 
 			out.Removed = append(out.Removed, text(was))
 		case was == nil:
 			out.Added = append(out.Added, text(now))
-		case !reflect.DeepEqual(was, now) && !sameExceptPlaces(reflect.ValueOf(*was), reflect.ValueOf(*now)):
+		case !Same(was, now):
 			out.Changed = append(out.Changed, text(now))
 		}
 	}

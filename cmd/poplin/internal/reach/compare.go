@@ -1,0 +1,274 @@
+package reach
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
+)
+
+// maxQuestions limits a comparison to about two seconds.
+const maxQuestions = 400_000
+
+// Difference says that some clients get another verdict at a target.
+type Difference struct {
+	api.ConnectionChange
+	Target Target
+	// Cause is what stops the connections in the revision in which they fail.
+	Cause Cause
+	// IsIndirect says that the rule which stops them is the same in both revisions, and that the connections take another
+	// way. No comparison of policies, firewalls or routes finds such a difference.
+	IsIndirect bool
+	// Exposes says that the internet now gets to a server that had no public port or route.
+	Exposes bool
+}
+
+// Compare returns the connections that end or begin from one revision to the next. Those of a client that is added or
+// removed do not count. isComplete is false if there are too many to try them all.
+func Compare(before, after *Network) (_ []Difference, isComplete bool) {
+	c := comparison{before: before, after: after, affected: findAffected(before, after)}
+	c.findClients()
+
+	hasClients := len(c.changedPods) > 0
+	all := slices.Concat(c.dialedIn(before, after, hasClients), c.dialedIn(after, before, hasClients))
+	if c.isAll || c.hosts || hasClients {
+		all = append(all, c.hostPorts(before, after)...)
+	}
+
+	var targets []dialed
+	index := map[Target]int{}
+	for _, d := range all {
+		i, isKnown := index[d.Target]
+		if !isKnown {
+			index[d.Target], targets = len(targets), append(targets, d)
+			continue
+		}
+		targets[i].isAffected = targets[i].isAffected || d.isAffected
+		targets[i].isUnused = targets[i].isUnused && d.isUnused
+	}
+
+	for _, isAffected := range []bool{true, false} {
+		for _, d := range targets {
+			if c.questions > maxQuestions {
+				return c.found, false
+			}
+			if d.isAffected == isAffected {
+				c.compare(d)
+			}
+		}
+	}
+	return c.found, true
+}
+
+// comparison has the clients that both revisions have, and collects the differences.
+type comparison struct {
+	before, after *Network
+	affected
+
+	pods, changedPods []schema.Name // sorted
+	nodes             []string
+	outsiders         []schema.AddrRange
+
+	questions int
+	found     []Difference
+}
+
+func (c *comparison) findClients() {
+	for name, p := range c.after.pods {
+		if was := c.before.pods[name]; was != nil && !p.HostNetwork && !was.HostNetwork {
+			c.pods = append(c.pods, name)
+		}
+	}
+	slices.SortFunc(c.pods, schema.Name.Compare)
+	c.changedPods = lists.Filter(c.pods, func(name schema.Name) bool { return c.clients[name] })
+
+	c.nodes = lists.Filter(c.after.Nodes(), func(name string) bool { return c.before.node(name) != nil })
+
+	cuts := slices.Concat(c.before.clientRanges(), c.before.innerRanges())
+	for _, host := range c.before.nodes {
+		for _, a := range host.addresses {
+			cuts = append(cuts, exactly(a)...)
+		}
+	}
+	for _, family := range c.after.families() {
+		c.outsiders = append(c.outsiders, c.after.Outsiders(netip.PrefixFrom(family.Wildcard(), 0), cuts...)...)
+	}
+
+	c.outsiders = slices.DeleteFunc(c.outsiders, func(piece schema.AddrRange) bool {
+		client, host := c.before.locate(Client{Address: Sample(piece)})
+		return client != nil || host != nil
+	})
+}
+
+// podsFor returns the pods whose verdict at a target may differ.
+func (c *comparison) podsFor(d dialed) []schema.Name {
+	pods := c.changedPods
+	if d.isAffected {
+		pods = c.pods
+	}
+	if len(pods) == 0 {
+		return nil
+	}
+
+	were, wasAll := c.before.Candidates(d.Target)
+	are, isAll := c.after.Candidates(d.Target)
+	if wasAll || isAll {
+		return pods
+	}
+
+	candidates := slices.Concat(were, are)
+	slices.SortFunc(candidates, schema.Name.Compare)
+	return lists.Filter(slices.Compact(candidates), func(name schema.Name) bool {
+		_, found := slices.BinarySearchFunc(pods, name, schema.Name.Compare)
+		return found
+	})
+}
+
+// compare asks both revisions about each client of a target. Clients with the same verdicts and cause share a difference.
+func (c *comparison) compare(d dialed) {
+	first := len(c.found)
+	ask := func(client Client) *Difference {
+		found, differs := c.ask(client, d)
+		if !differs {
+			return nil
+		}
+
+		i := slices.IndexFunc(c.found[first:], found.isLike)
+		if i < 0 {
+			i, c.found = len(c.found)-first, append(c.found, found.Difference)
+		}
+		if c.found[first+i].Reason == "" || client.Address == stranger {
+			c.found[first+i].Reason, _ = found.example.Reason()
+		}
+		c.found[first+i].Exposes = c.found[first+i].Exposes || found.Exposes
+		return &c.found[first+i]
+	}
+
+	// The reason of a difference is that of a stranger, or else that of its first client.
+	for _, piece := range c.outsiders {
+		if !d.isAffected || !c.mayRoute(piece, d.Target) {
+			continue
+		}
+
+		switch found := ask(Client{Address: Sample(piece)}); {
+		case found == nil:
+		case len(found.Addresses) > 0 && found.Addresses[len(found.Addresses)-1].Last.Next() == piece.First:
+			found.Addresses[len(found.Addresses)-1].Last = piece.Last
+		default:
+			found.Addresses = append(found.Addresses, api.AddressRange(piece))
+		}
+	}
+
+	for _, name := range c.podsFor(d) {
+		if found := ask(Client{Pod: name}); found != nil {
+			found.Pods = append(found.Pods, name.String())
+		}
+	}
+
+	for _, name := range c.nodes {
+		if !d.isAffected {
+			break
+		}
+		if found := ask(Client{Node: name}); found != nil {
+			found.Nodes = append(found.Nodes, name)
+		}
+	}
+}
+
+// mayRoute reports whether an outside host can get to a target in one of the revisions, as far as the Cluster is concerned.
+func (c *comparison) mayRoute(piece schema.AddrRange, t Target) bool {
+	if t.Address.IsValid() {
+		return t.Address.Is4() == piece.First.Is4()
+	}
+
+	contains := func(p netip.Prefix) bool { return p.Contains(piece.First) }
+	admits := func(n *Network) bool {
+		cluster := n.config.Cluster
+		return t.Pod.Name == "" && t.Service.Name == "" || n.pods[t.Pod] != nil && n.pods[t.Pod].HostNetwork || !cluster.Masquerade.Enabled ||
+			slices.ContainsFunc(cluster.ClientCIDRs, contains) || slices.ContainsFunc(cluster.Masquerade.Exclude, contains)
+	}
+	return admits(c.before) || admits(c.after)
+}
+
+// finding is the difference for one client.
+type finding struct {
+	Difference
+	example Way
+}
+
+func (f finding) isLike(d Difference) bool {
+	return f.Before == d.Before && f.After == d.After && f.Incidental == d.Incidental && f.Cause == d.Cause && f.IsIndirect == d.IsIndirect
+}
+
+// ranks orders the verdicts. A change between two of the same rank is none.
+var ranks = map[api.Verdict]int{api.Fails: 0, api.Partly: 1, api.Unknown: 1, api.Passes: 2}
+
+// ask compares the answers for one client.
+func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
+	c.questions += 2
+	was, is := c.before.askDialed(client, d), c.after.askDialed(client, d)
+
+	f := finding{Difference: Difference{Target: d.Target}}
+	f.Before, f.After = was.Verdict(), is.Verdict()
+	if ranks[f.Before] == ranks[f.After] {
+		return f, false
+	}
+
+	f.To = d.api()
+	f.Ends = ranks[f.After] < ranks[f.Before]
+
+	better, working := c.after, is
+	f.example = was.Worst()
+	if f.Ends {
+		better, working, f.example = c.before, was, is.Worst()
+	}
+
+	f.Cause = f.example.Cause
+	f.IsIndirect = f.example.obstacle.stopsIn != nil && f.example.obstacle.stopsIn(better)
+	f.Incidental = d.isUnused || !slices.ContainsFunc(working, func(w Way) bool {
+		return w.Verdict != api.Fails && !w.IsUnstoppable && (client.Pod.Name == "" || w.Server.Pod != client.Pod)
+	})
+	f.Exposes = !f.Ends && !f.Incidental && d.URL.Path == "" && schema.IsPublic(client.Address) && slices.ContainsFunc(is, c.isExposed)
+	return f, true
+}
+
+// askDialed is Ask. A node port or a host port that does not exist is no port of a program of the host.
+func (n *Network) askDialed(client Client, d dialed) Answer {
+	if host := n.node(d.Node); host != nil && !d.isProgram {
+		at := port{d.Protocol, d.Port}
+		isUsed := slices.Contains(n.usedPorts(d.Node), portRange(at))
+
+		if n.ownerIndex().nodePorts[at] == nil && n.hostPortsOf(host)[at] == nil && !isUsed {
+			return Answer{Way{}.after(result(api.Fails, Missing, "no Service or pod has the port %s", d.Target))}
+		}
+	}
+	return n.Ask(client, d.Target)
+}
+
+// isExposed reports whether a way leads to a pod that the former revision had, without any port or route for outside clients.
+func (c *comparison) isExposed(w Way) bool {
+	server := c.before.pods[w.Server.Pod]
+	if w.Verdict != api.Passes || server == nil || c.before.config.Cluster.Ingress.ClassOf(server.Pod) != nil {
+		return false
+	}
+
+	isPublic := func(t Target) bool { return t.URL.Path != "" || t.Node != "" || t.Address.IsValid() }
+	return !slices.ContainsFunc(c.before.WaysTo(w.Server, ""), isPublic)
+}
+
+func (d dialed) api() api.Dialed {
+	if d.URL.Path != "" {
+		return api.Dialed{URL: d.URL.String()}
+	}
+
+	out := api.Dialed{Node: d.Node, Address: d.Address, Protocol: d.Protocol.NFT(), Port: d.Port, LastPort: d.lastPort}
+	if d.Pod.Name != "" {
+		out.Pod = d.Pod.String()
+	}
+	if d.Service.Name != "" {
+		out.Service = d.Service.String()
+	}
+	return out
+}
