@@ -47,7 +47,7 @@ func TestConsequences(t *testing.T) {
 		before := computeNext(in)
 		var out strings.Builder
 		for line := range strings.Lines(edits) {
-			name, edited := applyEdits(t, documents, line)
+			name, edited := goldentest.Edit(t, documents, line)
 			next := in
 			next.Revision = &revision.Revision{Config: goldentest.Config(t, edited), Digest: "next"}
 			after := computeNext(round.Forecast(in.Revision.Config, next))
@@ -58,20 +58,6 @@ func TestConsequences(t *testing.T) {
 		}
 		return map[string]string{"consequences": out.String()}
 	})
-}
-
-// applyEdits returns the name in a line of the section "edits", and the documents after its edits.
-func applyEdits(t *testing.T, documents, line string) (string, string) {
-	name, edits, _ := strings.Cut(strings.TrimSpace(line), ": ")
-	edited := documents
-	for edit := range strings.SplitSeq(edits, " && ") {
-		was, will, found := strings.Cut(edit, " =>")
-		if !found || !strings.Contains(edited, was) {
-			t.Fatalf("%s: %q is not in the documents", name, was)
-		}
-		edited = strings.Replace(edited, was, strings.ReplaceAll(strings.TrimSpace(will), `\n`, "\n"), 1)
-	}
-	return name, edited
 }
 
 // TestForecastOfFollowedRevision checks that nothing is forecast for nodes that

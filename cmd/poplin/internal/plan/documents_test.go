@@ -17,7 +17,7 @@ func TestCompareDocuments(t *testing.T) {
 
 		var out strings.Builder
 		for line := range strings.Lines(edits) {
-			name, edited := applyEdits(t, documents, line)
+			name, edited := goldentest.Edit(t, documents, line)
 			fmt.Fprintf(&out, "%s\n", name)
 
 			for _, c := range CompareDocuments(subjects.Plans, goldentest.Config(t, documents), goldentest.Config(t, edited)) {
