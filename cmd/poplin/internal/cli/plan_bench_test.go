@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // BenchmarkPlanBase runs the program for a change of one file in a clone with 50 nodes and 1,000 Services,
@@ -100,5 +103,59 @@ func writeLargeTree(b *testing.B, pods int, policies bool) {
 			text += fmt.Sprintf(largePod, s, p, (s+p)%nodes)
 		}
 		write(fmt.Sprintf("s%d.yaml", s), text)
+	}
+}
+
+// BenchmarkExpectations compares `validate` of 1,000 policies and 100 Expectations with `plan --base` for a change of one
+// of these policies, and of all. POPLIN_BASELINE names the program for the plans, such as that of the last release.
+func BenchmarkExpectations(b *testing.B) {
+	const expectation = `---
+apiVersion: poplin/v1alpha1
+kind: Expectation
+metadata: {name: s%d}
+spec: {to: "s%[1]d:80", allow: [app=s%d], deny: [internet], only: true}
+`
+	baseline := cmp.Or(os.Getenv("POPLIN_BASELINE"), "poplin")
+
+	for name, pods := range map[string]int{"containers": 0, "2 pods": 2} {
+		b.Run(name, func(b *testing.B) {
+			root := b.TempDir()
+			for _, dir := range []string{"base", "one", "all", "expecting"} {
+				if err := os.Mkdir(filepath.Join(root, dir), 0o755); err != nil {
+					b.Fatal(err)
+				}
+				b.Chdir(filepath.Join(root, dir))
+				writeLargeTree(b, pods, true)
+			}
+
+			text := ""
+			for s := range 100 {
+				text += fmt.Sprintf(expectation, 10*s, 10*s+1)
+			}
+			if err := os.WriteFile("expectations.yaml", []byte(text), 0o644); err != nil {
+				b.Fatal(err)
+			}
+
+			b.Chdir(root)
+			run := func(want string, command ...string) time.Duration {
+				start := time.Now()
+				if out, _ := exec.Command(command[0], command[1:]...).CombinedOutput(); !strings.Contains(string(out), want) {
+					b.Fatalf("%v: %s", command, out)
+				}
+				return time.Since(start)
+			}
+			run("", "sh", "-ec", "sed -i 's/^    - from:/    - ports: [{port: 1}]\\n      from:/' one/s0.yaml all/s*.yaml")
+
+			var validate, one, all time.Duration
+			for b.Loop() {
+				validate += run(" 0 errors", "poplin", "validate", "expecting")
+				one += run("no longer reach", baseline, "plan", "--base", "base", "one")
+				all += run("no longer reach", baseline, "plan", "--base", "base", "all")
+			}
+
+			b.ReportMetric(float64(validate.Milliseconds())/float64(b.N), "ms/validate")
+			b.ReportMetric(float64(validate)/float64(one), "×plan-of-one")
+			b.ReportMetric(float64(validate)/float64(all), "×plan-of-all")
+		})
 	}
 }

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -39,7 +40,7 @@ func AddConnections(p *api.Plan, before, after *reach.Network) {
 
 		text := textOf(d)
 		isUnexplained := d.Ends && text.severity == api.Harmful && !hasHarm
-		if !d.IsIndirect && !d.Exposes && !isUnexplained {
+		if !d.IsIndirect && !d.Exposes && !isUnexplained || d.Incidental && d.To.LastPort != 0 {
 			continue
 		}
 
@@ -93,6 +94,10 @@ func addLines(p *api.Plan, severity api.Severity, lines []*connectionLine) {
 
 // textOf judges a difference. An end is harmful unless it is in doubt. So is an opening to the internet.
 func textOf(d reach.Difference) connectionText {
+	if d.Exposes {
+		d.Pods, d.Nodes = nil, nil // they had other ways
+	}
+
 	t := connectionText{severity: api.Warning, clients: clientsText(d.ConnectionChange), cause: d.Cause, because: ": "}
 	if !d.Ends {
 		t.because = "; until now, "
@@ -150,11 +155,21 @@ func clientsText(c api.ConnectionChange) string {
 	if slices.ContainsFunc(c.Addresses, isPublic) {
 		parts = append(parts, "the internet")
 	} else if len(c.Addresses) > 0 {
-		parts = append(parts, record.JoinNames(lists.Map(c.Addresses, func(r api.AddressRange) string { return schema.AddrRange(r).String() })))
+		parts = append(parts, record.JoinNames(lists.Map(c.Addresses, rangeText)))
 	}
 
 	slices.Reverse(parts) // the widest clients first
 	return strings.Join(parts, " and ")
+}
+
+// rangeText formats a range as a prefix if it is one.
+func rangeText(r api.AddressRange) string {
+	for bits := range r.First.BitLen() {
+		if p := netip.PrefixFrom(r.First, bits); schema.RangeOf(p) == schema.AddrRange(r) {
+			return p.String()
+		}
+	}
+	return schema.AddrRange(r).String()
 }
 
 func targetText(d reach.Difference) string {

@@ -140,7 +140,7 @@ func (c *comparison) compare(d dialed) {
 			i, c.found = len(c.found)-first, append(c.found, found.Difference)
 		}
 		if c.found[first+i].Reason == "" || client.Address == stranger {
-			c.found[first+i].Reason, _ = found.example.Reason()
+			c.found[first+i].Reason = found.reason()
 		}
 		c.found[first+i].Exposes = c.found[first+i].Exposes || found.Exposes
 		return &c.found[first+i]
@@ -196,6 +196,17 @@ func (c *comparison) mayRoute(piece schema.AddrRange, t Target) bool {
 type finding struct {
 	Difference
 	example Way
+	// exposed is the server that Exposes is about.
+	exposed Server
+}
+
+func (f finding) reason() string {
+	if f.Exposes {
+		return f.exposed.String() + " had no port or route for outside clients"
+	}
+
+	reason, _ := f.example.Reason()
+	return reason
 }
 
 func (f finding) isLike(d Difference) bool {
@@ -230,7 +241,10 @@ func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
 	f.Incidental = d.isUnused || !slices.ContainsFunc(working, func(w Way) bool {
 		return w.Verdict != api.Fails && !w.IsUnstoppable && (client.Pod.Name == "" || w.Server.Pod != client.Pod)
 	})
-	f.Exposes = !f.Ends && !f.Incidental && d.URL.Path == "" && schema.IsPublic(client.Address) && slices.ContainsFunc(is, c.isExposed)
+	if !f.Ends && !f.Incidental && d.URL.Path == "" && f.Cause == Missing && schema.IsPublic(client.Address) {
+		f.exposed = lists.First(is, c.isExposed).Server
+		f.Exposes = f.exposed != Server{}
+	}
 	return f, true
 }
 
