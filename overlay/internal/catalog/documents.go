@@ -30,6 +30,11 @@ var documentProblems = []Problem{
 		Remedy: "Correct the documents. `poplin validate DIR` shows all errors, each with the line that accepts the open behaviour.",
 	},
 	{
+		Code: "expectation-failed", Level: Serious, Shared: true,
+		Meaning: "The running revision does not meet [an Expectation](guides/expectations.md).",
+		Remedy:  "Correct the documents. `poplin validate DIR` shows a connection for each statement that fails.",
+	},
+	{
 		Code: "policy-rolled-back", Level: Warning,
 		Meaning: "Changes of policies wait behind a change that is rolled back or blocked.",
 		Remedy:  "Revert only the change of the network. Changes of NetworkPolicy documents alone apply at once.",

@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/expectations"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/probes"
@@ -33,6 +34,7 @@ var subjectList = []contract.Subject{
 	projects.Subject,
 	web.Subject,
 	units.Subject,
+	expectations.Subject,
 }
 
 // parts has a part for each entry of subjectList. Its methods call the function of the same name in each part that has it.

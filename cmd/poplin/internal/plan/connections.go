@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -92,7 +93,8 @@ func addLines(p *api.Plan, severity api.Severity, lines []*connectionLine) {
 	}
 }
 
-// textOf judges a difference. An end is harmful unless it is in doubt. So is an opening to the internet.
+// textOf judges a difference. An end is harmful unless it is in doubt. So is a way of the internet around a rule. A new
+// public port is what its document asks for, so it is only a warning.
 func textOf(d reach.Difference) connectionText {
 	if d.Exposes {
 		d.Pods, d.Nodes = nil, nil // they had other ways
@@ -107,7 +109,7 @@ func textOf(d reach.Difference) connectionText {
 	switch {
 	case d.Incidental, !isCertain && len(d.Pods)+len(d.Addresses) == 0:
 		t.severity = api.Info
-	case isCertain && (d.Ends || slices.ContainsFunc(d.Addresses, isPublic)):
+	case isCertain && (d.Ends || !d.Exposes && slices.ContainsFunc(d.Addresses, isPublic)):
 		t.severity = api.Harmful
 	}
 
@@ -130,10 +132,11 @@ func textOf(d reach.Difference) connectionText {
 
 // isPublic reports whether a range stands for much of the internet, and not for the network of some office.
 func isPublic(r api.AddressRange) bool {
-	const prefixLength = 8
-
-	block, _ := r.First.Prefix(prefixLength) // the address is valid
-	return !block.Contains(r.Last) && (schema.IsPublic(r.First) || schema.IsPublic(r.Last))
+	bits := r.First.BitLen()
+	for !netip.PrefixFrom(r.First, bits).Contains(r.Last) {
+		bits--
+	}
+	return changes.IsWide(netip.PrefixFrom(r.First, bits).Masked())
 }
 
 func clientsText(c api.ConnectionChange) string {
