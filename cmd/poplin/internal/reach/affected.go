@@ -159,12 +159,13 @@ func (a affected) dialedIn(n, other *Network, isComplete bool) (out []dialed) {
 	}
 
 	for _, s := range n.config.Services {
+		aliased, isAlias := n.aliased(s)
 		for _, port := range s.Ports {
 			if s.Headless && port.Target.Number != 0 {
 				port.Port = port.Target.Number
 			}
 			for _, e := range frontendsOf(s, port) {
-				add(a.services[s.Meta.Name], e)
+				add(a.services[s.Meta.Name] || isAlias && a.services[aliased], e)
 			}
 		}
 	}

@@ -49,7 +49,7 @@ type Target struct {
 	Port     uint16
 	// Family is 0 for the first one that the client and the target have.
 	Family schema.Family
-	// Via is the node that gets the packets of outside clients for Address. It is "" for the node that announces it now.
+	// Via is the node that gets the packets of outside clients. It is "" for the node that announces Address now, or else for any.
 	Via string
 
 	// URL is a request for the proxy that the other fields lead to. Without them, it goes to each public address of its

@@ -17,7 +17,7 @@ func (p packet) send(e endpoint) Answer {
 	switch {
 	case len(e.address) == 0 || len(p.from.address) == 0:
 		return p.stop(result(api.Fails, Missing, "pods have no %s addresses", p.family))
-	case p.at == nil && e.isInPodRanges():
+	case p.at == nil && e.host == nil && e.isInPodRanges(): // no guard stops a client that routes to an address of the host itself
 		p.Server = p.serverOf(e)
 		return p.enter(func(p packet) Answer { return p.deliver(e) })
 	case e.host != nil && (p.at == nil || p.at == e.host):
@@ -43,7 +43,12 @@ func (p packet) enter(next func(packet) Answer) Answer {
 
 // atAnyNode follows a packet from each node that may get it.
 func (p packet) atAnyNode(circumstance string, next func(packet) Answer) Answer {
-	cases := lists.Map(p.managedNodes(), func(host *node) Answer {
+	hosts := p.managedNodes()
+	if p.via != nil {
+		hosts = []*node{p.via}
+	}
+
+	cases := lists.Map(hosts, func(host *node) Answer {
 		p.at = host
 		return next(p.visitsDialed())
 	})
@@ -60,7 +65,7 @@ func (p packet) deliver(e endpoint) Answer {
 
 	if client := p.from.pod; client != nil && p.isFresh {
 		if e.pod == client && !client.isStandIn() {
-			p.seen = p.from
+			p.seen = p.hairpinSender()
 			return Answer{p.meets(p.checkListener(e)).Way} // a pod always reaches itself
 		}
 		if client.IsClient() && (e.pod == nil || e.host != nil) {
@@ -82,6 +87,16 @@ func (p packet) deliver(e endpoint) Answer {
 		return p.reachPod(e)
 	}
 	return p.reachOther(e)
+}
+
+// hairpinSender returns the sender that a pod sees if it connects to itself. Through a frontend, that is its node.
+func (p packet) hairpinSender() sender {
+	if p.translations == 0 {
+		return p.from
+	}
+
+	_, gateway := p.innerAddresses(p.at, p.family)
+	return sender{node: p.at, isInner: true, replaces: true, address: gateway}
 }
 
 // leave returns the packet as the next node gets it. A pod keeps its address within the pod ranges. All others get one

@@ -64,6 +64,8 @@ type packet struct {
 	from     sender
 	// at is the node that has the packet. It is nil while the packet is outside of the cluster.
 	at *node
+	// via is the node through which an outside client routes, or nil if that is not known.
+	via *node
 	// isFresh says that the packet has not left the node of its sender yet.
 	isFresh bool
 	// isFuture says that the client is a pod that does not exist yet.
@@ -92,7 +94,7 @@ func (n *Network) Ask(c Client, t Target) Answer {
 	case client == nil && host == nil && view.Owns(n.config.Cluster.PodCIDRs, c.Address):
 		return p.stop(n.checkUnknownPod(c.Address))
 	case client == nil && host == nil:
-		p.from = sender{address: exactly(c.Address)}
+		p.from, p.via = sender{address: exactly(c.Address)}, n.node(t.Via)
 		return p.dial(t)
 	case host != nil:
 		return p.start(client, host).dial(t)

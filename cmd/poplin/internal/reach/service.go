@@ -3,6 +3,7 @@ package reach
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -60,7 +61,7 @@ func (p packet) dialService(t Target) Answer {
 	case s == nil:
 		return p.stop(result(api.Fails, Missing, "there is no Service %s", t.Service))
 	case s.Type == schema.ExternalName:
-		return p.stop(result(api.Unknown, Elsewhere, "%s is an alias of %s (%s)", t.Service, s.ExternalName, s.Place))
+		return p.dialAlias(s, t)
 	case !slices.Contains(s.Families, p.family):
 		return p.stop(result(api.Fails, Missing, "%s has no %s address (%s)", t.Service, p.family, s.Place))
 	}
@@ -84,6 +85,24 @@ func (p packet) dialService(t Target) Answer {
 		return p.enter(func(p packet) Answer { return p.translate(f) })
 	}
 	return p.translate(f)
+}
+
+// aliased returns the Service to which an ExternalName refers, if that is a name of the cluster's domain.
+func (n *Network) aliased(s *schema.Service) (_ schema.Name, isInCluster bool) {
+	prefix, isInCluster := strings.CutSuffix(s.ExternalName, ".svc."+n.config.Cluster.DNS.Domain)
+	name, namespace, _ := strings.Cut(prefix, ".")
+	return schema.Name{Namespace: namespace, Name: name}, isInCluster && namespace != "" && !strings.Contains(namespace, ".")
+}
+
+// dialAlias follows a packet to the Service that an ExternalName stands for. It does not follow a chain of aliases.
+func (p packet) dialAlias(s *schema.Service, t Target) Answer {
+	name, isInCluster := p.aliased(s)
+	if next := lists.Search(p.config.Services, name); !isInCluster || next != nil && next.Type == schema.ExternalName {
+		return p.stop(result(api.Unknown, Elsewhere, "%s is an alias of %s (%s)", t.Service, s.ExternalName, s.Place))
+	}
+
+	t.Service = name
+	return p.meets(result(api.Passes, NoCause, "%s is an alias of %s (%s)", s.Meta.Name, name, s.Place)).dialService(t)
 }
 
 // dialHeadless follows a packet to each address of a headless Service. Nothing translates its port.

@@ -120,15 +120,19 @@ func (n *Network) request(c Client, t Target) (out Answer) {
 	}
 
 	u.TLS = u.TLS || route.Redirect && route.TLS // the client follows the redirect
+	var toProxies Answer
 	for _, entrance := range n.publicEntrances(c, route.Class, u.TLS) {
-		entrance.URL, entrance.Family = u, t.Family
-		out = append(out, n.request(c, entrance)...)
+		entrance.Family = t.Family
+		toProxies = append(toProxies, n.Ask(c, entrance)...)
 	}
 
+	for _, w := range withoutIdleNodes(toProxies) {
+		out = append(out, n.serve(w, u)...)
+	}
 	if len(out) == 0 {
 		return Answer{Way{}.after(noProxy(route))}
 	}
-	return withoutIdleNodes(out)
+	return out
 }
 
 func noProxy(r *schema.Route) check {
