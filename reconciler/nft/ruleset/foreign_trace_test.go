@@ -38,7 +38,7 @@ func TestTraceTranslation(t *testing.T) {
 	published := dnat(xt.NatRange{Flags: both, MinIP: box, MaxIP: box, MinPort: 80, MaxPort: 80})
 	redirect := &xt.NatIPv4MultiRangeCompat{{Flags: uint(xt.NatRangeProtoSpecified), MinPort: 9, MaxPort: 9}}
 
-	p := publishedPacket()
+	p, base := publishedPacket(), baseChain(nftables.ChainHookPrerouting, -100)
 	for i, c := range []struct {
 		rule Rule
 		want netip.AddrPort // zero if it is uncertain
@@ -50,7 +50,7 @@ func TestTraceTranslation(t *testing.T) {
 		{Rule{&expr.Match{Name: "statistic", Info: &xt.Unknown{}}, published}, netip.AddrPort{}},
 		{Rule{&expr.Target{Name: "NETMAP"}}, netip.AddrPort{}},
 	} {
-		got, translates := TraceTranslation(oneRule{rule: c.rule}, baseChain(nftables.ChainHookPrerouting, -100), p, Path{Destination: p.Destination})
+		got, translates := TraceTranslation(oneRule{rule: c.rule}, base, p, Path{Destination: p.Destination})
 		if !translates || got.To != c.want || got.Certain != (c.want.Port() != 0) {
 			t.Errorf("%d: %t, %+v", i, translates, got)
 		}

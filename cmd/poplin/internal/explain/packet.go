@@ -231,7 +231,8 @@ func inputRuleNotes(from api.PacketEnd, packet ruleset.Packet, path api.PacketPa
 // describePath describes a path with all its steps.
 func (p Tracer) describePath(w ruleset.Path) api.PacketPath {
 	out := api.PacketPath{
-		Share: w.Share, Outcome: string(w.Outcome), Reason: p.reason(w), Destination: w.Destination, Endpoint: p.addressOwner(w.Destination.Addr()),
+		Share: w.Share, Outcome: string(w.Outcome), Reason: p.reason(w), Destination: w.Destination,
+		Endpoint:   p.addressOwner(w.Destination.Addr()),
 		Translated: w.Translated, Source: w.Source, Masqueraded: w.Masqueraded, Steps: apiSteps(w.Steps),
 	}
 	if w.Outcome == ruleset.Forwarded {

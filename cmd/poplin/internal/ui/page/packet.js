@@ -101,7 +101,7 @@ function verdict({ reach, warnings, node }, time) {
 
   const level = warnings ? "critical" : (levels.get(reach.verdict) ?? "pending");
   const title = warnings ? `The rules of ${node} differ from the documents` : titles.get(reach.verdict);
-  const ways = (reach.ways ?? []).toSorted((a, b) => Number(a.verdict === "passes") - Number(b.verdict === "passes"));
+  const ways = [...(reach.ways ?? [])].sort((a, b) => Number(a.verdict === "passes") - Number(b.verdict === "passes"));
   const remedy = (/** @type {ApiReachWay} */ w) => w.remedy && h("p", { class: "remedy" }, h("b", {}, "Remedy: "), prose(w.remedy));
 
   return section(
@@ -131,13 +131,15 @@ function result(trace) {
   const steps = (trace.steps ?? []).map((step, i) => ({ ...step, key: String(i) }));
   const groups = new Set(steps.flatMap((s) => (s.verdict?.startsWith("goto ") ? [s.elements?.at(-1)?.group] : [])));
   const service = [...groups].find((group) => group?.startsWith("service "));
+  // Another node may have translated the destination already.
+  const isAsDialed = trace.from.node === trace.node || paths.some((p) => p.translated || trace.to.startsWith(p.destination + "/"));
 
   const picture = h(
     "div",
     { class: "trace" },
     stop("From", owner(trace.from), code(trace.from.address)),
     hop(null),
-    stop(`Rules of ${trace.node}`, service, code(trace.to)),
+    stop(`Rules of ${trace.node}`, service, isAsDialed && code(trace.to)),
     h("ul", { class: "branches" }, paths.slice(0, maxPaths).map(branch)),
   );
 

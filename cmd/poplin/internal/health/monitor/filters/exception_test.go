@@ -25,7 +25,8 @@ func TestException(t *testing.T) {
 		{"ip filter FORWARD forward DOCKER-USER", "", "iptables -I DOCKER-USER -s 192.0.2.9 -d 10.244.1.2 -p tcp --dport 22 -j ACCEPT"},
 		{"ip filter INPUT input ufw-user-input", "", "ufw prepend allow from 192.0.2.9 to 10.244.1.2 port 22 proto tcp"},
 		{"ip filter FORWARD forward ufw-user-forward", "", "ufw route prepend allow from 192.0.2.9 to 10.244.1.2 port 22 proto tcp"},
-		{"inet firewalld filter_INPUT input filter_IN_drop_pre filter_IN_drop", "", "firewall-cmd " + rich + " && firewall-cmd --permanent " + rich},
+		{"inet firewalld filter_INPUT input filter_IN_drop_pre filter_IN_drop", "",
+			"firewall-cmd " + rich + " && firewall-cmd --permanent " + rich},
 		{"inet firewalld filter_FORWARD forward filter_FWD_public", "", ""},
 		{"ip docker-bridges raw-PREROUTING prerouting", "", ""},
 	} {
