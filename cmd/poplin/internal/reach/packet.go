@@ -222,7 +222,10 @@ func (p packet) dialAddress(t Target) Answer {
 	}
 
 	if p.from.pod != nil && !cluster.MetadataAccess && compile.IsMetadataAddress(t.Address) {
-		return p.stop(result(api.Fails, Guard, "pods may not reach metadata services (metadataAccess of the Cluster)"))
+		if t.Port != dnsPort {
+			return p.stop(result(api.Fails, Guard, "pods may not reach metadata services (metadataAccess of the Cluster)"))
+		}
+		p = p.meets(result(api.Unknown, Elsewhere, "pods reach the metadata address %s only if it is a nameserver of their host", t.Address))
 	}
 	return p.send(p.addressEndpoint(netip.AddrPortFrom(t.Address, t.Port)))
 }
