@@ -248,7 +248,8 @@ func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
 	return f, true
 }
 
-// askDialed is Ask. A node port or a host port that does not exist is no port of a program of the host.
+// askDialed is Ask. A node port or a host port that does not exist is no port of a program of the host, and an
+// external IP that does not exist is no server outside of the cluster.
 func (n *Network) askDialed(client Client, d dialed) Answer {
 	if host := n.node(d.Node); host != nil && !d.isProgram {
 		at := port{d.Protocol, d.Port}
@@ -257,6 +258,10 @@ func (n *Network) askDialed(client Client, d dialed) Answer {
 		if n.ownerIndex().nodePorts[at] == nil && n.hostPortsOf(host)[at] == nil && !isUsed {
 			return Answer{Way{}.after(result(api.Fails, Missing, "no Service or pod has the port %s", d.Target))}
 		}
+	}
+
+	if d.Address.IsValid() && n.ownerIndex().services[d.Address] == nil && n.ownerIndex().nodes[d.Address] == nil {
+		return Answer{Way{}.after(result(api.Fails, Missing, "no Service has the address %s", d.Address))}
 	}
 	return n.Ask(client, d.Target)
 }

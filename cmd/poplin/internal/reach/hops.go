@@ -19,7 +19,7 @@ func (p packet) send(e endpoint) Answer {
 		return p.stop(result(api.Fails, Missing, "pods have no %s addresses", p.family))
 	case p.at == nil && e.host == nil && e.isInPodRanges(): // no guard stops a client that routes to an address of the host itself
 		p.Server = p.serverOf(e)
-		return p.enter(func(p packet) Answer { return p.deliver(e) })
+		return p.enter(func(p packet) Answer { return p.meets(p.checkRouted(e)).deliver(e) })
 	case e.host != nil && (p.at == nil || p.at == e.host):
 		return p.arrive(e)
 	}
@@ -39,6 +39,30 @@ func (p packet) enter(next func(packet) Answer) Answer {
 		p = p.meets(result(api.Passes, NoCause, "without masquerading, the Cluster lets all hosts route to pods (%s)", cluster.Place))
 	}
 	return p.atAnyNode("the node through which the client routes", next)
+}
+
+// checkRouted stops an outside client that routes to a pod of another node, unless the Cluster lists it. A node translates
+// only the addresses of listed clients, and the tunnel admits only senders in the pod ranges.
+func (p packet) checkRouted(e endpoint) check {
+	cluster := p.config.Cluster
+	isListed := p.isIn(p.from.address, slices.Concat(cluster.ClientCIDRs, cluster.Masquerade.Exclude)) == api.Passes
+	if isListed || e.pod == nil || e.pod.node == nil || e.pod.node == p.at || p.strangerInTunnel() == api.Passes {
+		return pass
+	}
+
+	return result(p.strangerInTunnel(), Guard, "%s is not in clientCIDRs, so it reaches only the pods of the node that it routes through (%s)",
+		p.from, cluster.Place)
+}
+
+// strangerInTunnel returns the verdict on a packet for a pod of another node, if its source is outside of the pod ranges.
+func (n *Network) strangerInTunnel() api.Verdict {
+	switch overlay := n.config.Cluster.Overlay; {
+	case overlay.Backend == schema.BackendHostGW || overlay.Backend == schema.BackendNone:
+		return api.Passes
+	case overlay.DirectRouting: // nodes on one link use no tunnel
+		return api.Unknown
+	}
+	return api.Fails
 }
 
 // atAnyNode follows a packet from each node that may get it.
@@ -96,7 +120,7 @@ func (p packet) hairpinSender() sender {
 	}
 
 	_, gateway := p.innerAddresses(p.at, p.family)
-	return sender{node: p.at, isInner: true, replaces: true, address: gateway}
+	return sender{node: p.at, isInner: true, address: gateway}
 }
 
 // leave returns the packet as the next node gets it. A pod keeps its address within the pod ranges. All others get one
@@ -143,7 +167,7 @@ func (p packet) masquerades(client *pod, e endpoint) bool {
 func (p packet) arrive(e endpoint) Answer {
 	isLocal := p.isFresh && p.at == e.host
 	p = p.visits(e.host, e)
-	p.at = e.host
+	p.at, p.keepsSource = e.host, isLocal && !e.isInner
 
 	switch {
 	case e.host.hasFailed:
@@ -156,7 +180,7 @@ func (p packet) arrive(e endpoint) Answer {
 	}
 
 	if !isLocal {
-		p = p.meets(p.checkFirewall(e.host, p.arrival(e)))
+		p = p.meets(p.checkFirewall(e.host, p.arrival(e))).meets(p.checkReplies(e))
 	}
 	if answer := p.nodeFrontend(e); answer != nil {
 		return answer
@@ -165,6 +189,18 @@ func (p packet) arrive(e endpoint) Answer {
 		return p.deliver(e)
 	}
 	return p.reachHost(e)
+}
+
+// checkReplies stops a pod that keeps its address at the underlay address of another node. The replies take the tunnel,
+// which admits only senders in the pod ranges.
+func (p packet) checkReplies(e endpoint) check {
+	if p.from.pod == nil || e.isInner || p.strangerInTunnel() == api.Passes {
+		return pass
+	}
+
+	c := result(p.strangerInTunnel(), Guard, "%s is not masqueraded, so the replies of %s take the tunnel, which drops them (%s)",
+		p.from, e.host.name, p.config.Cluster.Place)
+	return c.withRemedy("let spec.masquerade of the Cluster apply to the addresses of nodes")
 }
 
 // reachHost ends the way at a program of the host that has the packet.
@@ -188,8 +224,10 @@ func (p packet) reachPod(e endpoint) Answer {
 	}
 
 	if p.isFresh && p.from.pod == nil {
-		_, p.from.address = p.innerAddresses(p.at, p.family)
-		p.from.isInner, p.IsUnstoppable = true, true
+		if p.IsUnstoppable = true; !p.keepsSource {
+			_, p.from.address = p.innerAddresses(p.at, p.family)
+			p.from.isInner = true
+		}
 		if len(p.policiesOf(e.pod, policy.Ingress)) > 0 {
 			p = p.meets(result(api.Passes, NoCause, "a node always reaches its own pods"))
 		}

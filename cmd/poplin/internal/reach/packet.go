@@ -68,6 +68,8 @@ type packet struct {
 	via *node
 	// isFresh says that the packet has not left the node of its sender yet.
 	isFresh bool
+	// keepsSource says that a host has dialed an address outside of the pod and service ranges, and has chosen its source for that.
+	keepsSource bool
 	// isFuture says that the client is a pod that does not exist yet.
 	isFuture     bool
 	translations int

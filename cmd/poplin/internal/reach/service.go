@@ -109,7 +109,7 @@ func (p packet) dialAlias(s *schema.Service, t Target) Answer {
 func (p packet) dialHeadless(s *schema.Service, number uint16) (out Answer) {
 	ports := s.Ports
 	if len(s.Selector) > 0 {
-		ports = []schema.ServicePort{{Protocol: p.protocol, Target: schema.PortRef{Number: 1}}}
+		ports = []schema.ServicePort{anyPort(p.protocol)}
 	}
 
 	var all []services.Target
@@ -128,6 +128,11 @@ func (p packet) dialHeadless(s *schema.Service, number uint16) (out Answer) {
 		return p.stop(noEndpoints(s))
 	}
 	return out
+}
+
+// anyPort returns a port for which each pod that a Service selects is an endpoint.
+func anyPort(protocol schema.Protocol) schema.ServicePort {
+	return schema.ServicePort{Protocol: protocol, Target: schema.PortRef{Number: 1}}
 }
 
 func noEndpoints(s *schema.Service) check {
@@ -158,7 +163,8 @@ func (p packet) dialFrontend(t Target) Answer {
 
 		switch {
 		case p.at != nil: // each node translates the address for itself and its pods
-			return p.translate(f)
+			p.keepsSource = true
+			return p.asAnnouncer(f, t.Address).translate(f)
 		case t.Via != "":
 			p.at = p.node(t.Via)
 		case f.isAnnounced:
@@ -187,6 +193,16 @@ func (p packet) dialFrontend(t Target) Answer {
 		return p.stop(result(api.Unknown, Elsewhere, "%s is the DNS server for the LAN, which answers dns.lan.allowFrom", t.Address))
 	}
 	return nil
+}
+
+// asAnnouncer returns the packet of a host with the source that it has for a load-balancer address. The node that announces
+// the address routes it to the bridge of its pods, and so sends from their gateway.
+func (p packet) asAnnouncer(f frontend, a netip.Addr) packet {
+	if f.isAnnounced && p.from.pod == nil && p.announcer(a) == p.at {
+		_, p.from.address = p.innerAddresses(p.at, p.family)
+		p.from.isInner = true
+	}
+	return p
 }
 
 // nodeFrontend follows a packet that has arrived at a node port or a host port. It returns nil for other ports.

@@ -150,6 +150,17 @@ func (n *Network) Servers(t Target) (out []Server, path string) {
 		return out, ""
 	}
 
+	if s, port := n.frontendAt(t); port.Port != 0 {
+		return lists.AppendNew(nil, n.serversOf(s, port)...), ""
+	}
+	if s := lists.Search(n.config.Services, t.Service); s != nil && len(s.Selector) > 0 { // nothing translates its port
+		for _, server := range n.serversOf(s, anyPort(t.Protocol)) {
+			server.Port = t.Port
+			out = lists.AppendNew(out, server)
+		}
+		return out, ""
+	}
+
 	// A host dials its own ports, and the addresses of all Services, without a check that would end the way early.
 	for _, host := range n.managedNodes() {
 		if t.Node != "" && host.name != t.Node {
@@ -163,6 +174,22 @@ func (n *Network) Servers(t Target) (out []Server, path string) {
 		}
 	}
 	return out, ""
+}
+
+// frontendAt returns the Service whose address or node port a target is, and its port. That is zero if there is none.
+func (n *Network) frontendAt(t Target) (*schema.Service, schema.ServicePort) {
+	owners := n.ownerIndex()
+	for _, s := range owners.services[t.Address] {
+		if p, found := findPort(s, t.Protocol, t.Port); found {
+			return s, p
+		}
+	}
+
+	s := owners.nodePorts[port{t.Protocol, t.Port}]
+	if s == nil || t.Node == "" && owners.nodes[t.Address] == nil {
+		return nil, schema.ServicePort{}
+	}
+	return s, lists.First(s.Ports, func(p schema.ServicePort) bool { return p.Protocol == t.Protocol && p.NodePort == t.Port })
 }
 
 // WaysTo returns everything that a client can dial to get to a server, now or after a failover. With a path, it has only

@@ -196,7 +196,7 @@ func (n *Network) serve(w Way, u schema.URL) Answer {
 		return Answer{w.after(result(api.Fails, Missing, "no route of the ingress class %s takes %s", class.Name, u))}
 	}
 
-	v := visit{n, class, route, u, w.seen}
+	v := visit{n, class, route, u, w.seen, proxy.node}
 	w = w.after(v.checkCertificate()).after(v.checkRoute())
 	if route.Options.Location != nil {
 		return Answer{w.after(result(api.Passes, NoCause, "the proxy answers with a redirect"))}
@@ -213,6 +213,7 @@ type visit struct {
 	route *schema.Route
 	url   schema.URL
 	from  sender
+	host  *node // of the proxy
 }
 
 // checkRoute applies the restrictions of the request's own route.
@@ -266,10 +267,11 @@ func (v visit) isSameIn(other *Network) bool {
 		r.TLS == same.TLS && r.Redirect == same.Redirect && r.Options.HasLogin() == same.Options.HasLogin()
 }
 
-// isHidden reports whether the address of the client passes no source ranges, because it may stand for anybody.
+// isHidden reports whether the address of the client passes no source ranges, because it may stand for anybody. With
+// nodeClients, that holds only for the addresses that other nodes have in their subnets.
 func (v visit) isHidden() bool {
 	isNode := v.from.node != nil && v.from.pod == nil
-	return isNode && (!v.class.NodeClients || v.from.isInner && v.from.replaces)
+	return isNode && (!v.class.NodeClients || v.from.isInner && v.from.node != v.host)
 }
 
 func (v visit) admits(allow, deny []netip.Prefix) api.Verdict {
