@@ -104,9 +104,11 @@ func (c *Client) Status(ctx context.Context, h HostInfo) (api.Status, error) {
 }
 
 // Daemon returns a client of a node's daemon.
-func (c *Client) Daemon(h HostInfo) *api.Client {
-	// The path leads through the root directories of the keeper and of the host.
-	return api.NewClient(fmt.Sprintf("/proc/%d/root/proc/%d/root%s", c.keeper, h.PID, daemonRun))
+func (c *Client) Daemon(h HostInfo) *api.Client { return api.NewClient(c.Path(h, daemonRun)) }
+
+// Path returns the path of a host's file for this process. It leads through the root directories of the keeper and of the host.
+func (c *Client) Path(h HostInfo, file string) string {
+	return fmt.Sprintf("/proc/%d/root/proc/%d/root%s", c.keeper, h.PID, file)
 }
 
 // Do asks for an action that changes a host.
