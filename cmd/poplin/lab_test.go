@@ -59,7 +59,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
 // and the commands of lab_traffic_test.go, lab_connection_test.go, lab_policy_test.go, lab_page_test.go,
-// lab_ingress_test.go, lab_notify_test.go and reviewed_test.go.
+// lab_ingress_test.go, lab_notify_test.go, reached_test.go and reviewed_test.go.
 // The variables DOCS, EXAMPLES, TREES and RELEASES are the paths of docs, examples, testdata/trees
 // and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
@@ -127,6 +127,7 @@ func labParams(dir string) testscript.Params {
 			"policies":   policiesCommand,
 			"planned":    plannedCommand,
 			"reviewed":   reviewedCommand,
+			"reached":    reachedCommand,
 			"page":       pageCommand,
 			"build":      buildCommand,
 			"told":       toldCommand,

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 		"poplin": mainWithClock, "answer": answer, "talk": talk, "forge": forge, "notified": notified, "harm": harm, "names": names,
 		"churn": churn, "changes": changes, "flood": flood, "firewall": firewall, "curl": curl, "dig": dig, "jq": jq, "ncat": ncat, "sniff": sniff, "tables": tables,
 		"advertise": advertise, "arp-probe": arpProbe, "mesh": mesh, "probes": probes, "knock": knock, "receiver": receiver,
-		"delay":      delay,
+		"delay": delay, "dialer": dialer,
 		"moody-site": moodySite, "steady-visitor": steadyVisitor,
 	})
 }
