@@ -233,11 +233,16 @@ func (d *dialerState) listen(key listenerKey) error {
 	return nil
 }
 
-// answerWithName closes the connection, so that a proxy cannot use it under the rules of the next revision.
+// answerWithName has the client close the connection, so that a proxy cannot use it under the rules of the next revision.
+// It leaves no socket in TIME_WAIT, which could delay the handshake of a later connection from the same port.
 func answerWithName(conn net.Conn, name string) {
 	defer conn.Close()
-	if _, err := conn.Read(make([]byte, 1024)); err == nil {
+	_ = conn.(*net.TCPConn).SetLinger(0) // it fails only if the client has gone
+
+	request := make([]byte, 1024)
+	if _, err := conn.Read(request); err == nil {
 		fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nX-Server: %s\r\nConnection: close\r\nContent-Length: 0\r\n\r\n", name)
+		_, _ = conn.Read(request) // it returns when the client closes
 	}
 }
 
