@@ -153,6 +153,8 @@ type Way struct {
 	Path   string
 	// IsUnstoppable says that no rule could stop the client, such as a host that connects to its own pod.
 	IsUnstoppable bool
+	// Depends is set if this way passes, but the connection may take another. It completes "that depends on".
+	Depends string
 	// Trail is set only by Trace, and only if the packet has one.
 	Trail *Trail
 
@@ -286,8 +288,11 @@ func either(circumstance string, cases ...Answer) Answer {
 		return fmt.Sprintf("that depends on %s; at worst, %s", circumstance, reason), remedy
 	}}
 	for i, w := range all {
-		if w.Verdict == api.Fails {
+		switch w.Verdict {
+		case api.Fails:
 			all[i].obstacle = doubt
+		case api.Passes:
+			all[i].Depends = circumstance
 		}
 		all[i] = all[i].after(doubt)
 	}

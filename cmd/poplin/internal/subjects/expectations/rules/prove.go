@@ -199,6 +199,9 @@ func (p *proof) findIntruder(skipsRoutes bool, isUnwanted func(reach.Client) boo
 				case !p.intrudes(c, found):
 				case found.Verdict == api.Passes || found.Cause == reach.NotListening || found.Cause == reach.DoubtfulProbe:
 					return fmt.Sprintf("%s gets through to %s: %s", c, p.describe(w.Target, found), p.network.Allowance(found))
+				case doubt == "" && found.Depends != "":
+					doubt = fmt.Sprintf("%s may get through to %s, depending on %s: %s",
+						c, p.describe(w.Target, found), found.Depends, p.network.Allowance(found))
 				case doubt == "":
 					doubt = fmt.Sprintf("%s may get through to %s: %s", c, p.describe(w.Target, found), reasonOf(found))
 				}
