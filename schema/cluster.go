@@ -172,6 +172,19 @@ type Metrics struct {
 // GuardsUplinks reports whether all uplinks are guarded, which is the default.
 func (c *Cluster) GuardsUplinks() bool { return c.GuardedLinks != GuardUnderlay }
 
+// ResolvesFor reports whether the resolv.conf of a pod names the cluster's DNS server.
+func (c *Cluster) ResolvesFor(p *Pod) bool {
+	isOwn := func(a netip.Addr) bool { return slices.Contains(c.DNS.Addresses, a) }
+
+	switch {
+	case !c.DNS.Enabled:
+		return false
+	case p.DNSPolicy == DNSDefault || p.DNSPolicy == DNSNone:
+		return slices.ContainsFunc(p.DNSConfig.Nameservers, isOwn)
+	}
+	return !p.HostNetwork || p.DNSPolicy == DNSClusterFirstWithHostNet
+}
+
 // DockerHas reports whether the bridge belongs to Docker.
 func (c *Cluster) DockerHas(bridge string) bool {
 	return slices.Contains(c.RuntimePods, Docker) && bridge == c.DockerBridge

@@ -41,7 +41,7 @@ func AddConnections(p *api.Plan, before, after *reach.Network) {
 
 		text := textOf(d)
 		isUnexplained := d.Ends && text.severity == api.Harmful && !hasHarm
-		if !d.IsIndirect && !d.Exposes && !isUnexplained || d.Incidental && d.To.LastPort != 0 {
+		if d.Incidental || !d.IsIndirect && !d.Exposes && !isUnexplained {
 			continue
 		}
 
@@ -107,9 +107,9 @@ func textOf(d reach.Difference) connectionText {
 
 	isCertain := d.Before != api.Unknown && d.After != api.Unknown
 	switch {
-	case d.Incidental, !isCertain && len(d.Pods)+len(d.Addresses) == 0:
+	case !isCertain && len(d.Pods)+len(d.Addresses) == 0:
 		t.severity = api.Info
-	case isCertain && (d.Ends || !d.Exposes && slices.ContainsFunc(d.Addresses, isPublic)):
+	case isCertain && (d.Ends || (!d.Exposes || d.Bypasses) && slices.ContainsFunc(d.Addresses, isPublic)):
 		t.severity = api.Harmful
 	}
 

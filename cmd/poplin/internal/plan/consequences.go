@@ -202,7 +202,7 @@ func targetsNotIn(f, other services.Frontend, text func(services.Endpoint) strin
 	return out
 }
 
-// comparePodAddresses finds pods that get another address or name. Clients may depend on a static address.
+// comparePodAddresses finds pods that get another address, name or DNS server. Clients may depend on a static address.
 func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
 	for was, now := range changes.Pairs(oldConfig.Pods, newConfig.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
 		if was == nil || now == nil || was.Engine != "" {
@@ -211,6 +211,9 @@ func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
 
 		if was.Subdomain != "" && (was.Subdomain != now.Subdomain || was.Hostname != now.Hostname) {
 			c.Add(outage, "pod %s no longer has the DNS name %s.%s", was.Meta.Name, cmp.Or(was.Hostname, was.Meta.Name.Name), was.Subdomain)
+		}
+		if newConfig.Cluster.ResolvesFor(was) && !newConfig.Cluster.ResolvesFor(now) {
+			c.Add(outage, "pod %s can no longer look up Services: it does not use the cluster's DNS", was.Meta.Name)
 		}
 		if len(now.StaticIPs) == 0 && was.NodeName == now.NodeName && !now.HostNetwork {
 			continue // a pod keeps an address that is no longer static

@@ -134,7 +134,7 @@ func (p placeholders) addresses(node string, n int, ranges []netip.Prefix) []net
 }
 
 // documentedAddresses returns the addresses by which policies can know a pod: its static ones, or else the
-// first ones of its node's pinned subnets.
+// first free ones of its node's pinned subnets.
 func documentedAddresses(c *schema.Config) map[schema.Name][]netip.Addr {
 	pinned := pinnedSubnets(c)
 
@@ -142,7 +142,7 @@ func documentedAddresses(c *schema.Config) map[schema.Name][]netip.Addr {
 	for _, pod := range c.Pods {
 		addresses := slices.Clone(pod.StaticIPs)
 		for _, subnet := range pinned[pod.NodeName] {
-			addresses = round.AppendNewFamilies(addresses, subnet.Addr())
+			addresses = round.AppendNewFamilies(addresses, subnet.Addr().Next().Next()) // the host has the first two
 		}
 		out[pod.Meta.Name] = addresses
 	}

@@ -86,7 +86,7 @@ func Compute(in Input) (api.Plan, error) {
 		Withheld: withheld, Problems: append(misfits(in.Next), result.Problems...),
 		Notes: append(planNotes(in.Current, inputs, result), unknownOfPeers(in.Current, in.Next, result)...),
 	}
-	p.Errors = slices.Concat(p.Errors, in.Subjects.Errors(documents.Config))
+	p.Errors = slices.Concat(p.Errors, in.Subjects.Errors(documents.Config, nil))
 	if in.Current.Digest != "" {
 		AddConnections(&p, networkOf(in.Current.Config, in.Result, in.Subjects.Firewalls), networkOf(next.Config, result, in.Subjects.Firewalls))
 	}

@@ -102,12 +102,14 @@ func (n *Network) isIn(a address, ranges []netip.Prefix) api.Verdict {
 }
 
 // samples returns an address from each piece into which some ranges cut a rough address. A node's unknown address is
-// not among those of pods and Services.
+// not among those of pods and Services, and a pod's is not that of a host.
 func (n *Network) samples(a address, ranges []netip.Prefix) (out []netip.Addr) {
 	for _, whole := range a {
 		var excluded []netip.Prefix
 		if whole.Bits() == 0 {
 			excluded = n.innerRanges()
+		} else if !whole.IsSingleIP() && len(ranges) > 0 {
+			excluded = lists.Filter(n.ownerIndex().inner, func(own netip.Prefix) bool { return view.Owns(ranges, own.Addr()) })
 		}
 
 		for _, piece := range split(schema.RangeOf(whole), slices.Concat(ranges, excluded)) {
@@ -155,7 +157,11 @@ type owners struct {
 	nodes     map[netip.Addr]*node // the underlay, and the addresses of a host in its subnets
 	services  map[netip.Addr][]*schema.Service
 	nodePorts map[port]*schema.Service
-	// announcers and labels are nil until they are needed.
+	// inner has the addresses of hosts in their subnets.
+	inner []netip.Prefix
+
+	// The fields below are nil until they are needed.
+	classes    [][]*node
 	labels     map[[2]string][]schema.Name
 	announcers map[netip.Addr]string
 }
@@ -181,7 +187,9 @@ func (n *Network) ownerIndex() *owners {
 			own = slices.Concat(own, s.Gateways, lists.Map(rangesOfFamily(s.Prefixes, schema.IPv4), netip.Prefix.Addr))
 		}
 		for _, a := range own {
-			o.nodes[a] = host
+			if o.nodes[a] = host; !slices.Contains(host.addresses, a) {
+				o.inner = append(o.inner, exactly(a)...)
+			}
 		}
 	}
 

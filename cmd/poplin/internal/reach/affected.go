@@ -161,11 +161,10 @@ func (a affected) dialedIn(n, other *Network, isComplete bool) (out []dialed) {
 	for _, s := range n.config.Services {
 		aliased, isAlias := n.aliased(s)
 		for _, port := range s.Ports {
-			if s.Headless && port.Target.Number != 0 {
-				port.Port = port.Target.Number
-			}
-			for _, e := range frontendsOf(s, port) {
-				add(a.services[s.Meta.Name] || isAlias && a.services[aliased], e)
+			for _, port.Port = range n.DialedPorts(s, port) {
+				for _, e := range frontendsOf(s, port) {
+					add(a.services[s.Meta.Name] || isAlias && a.services[aliased], e)
+				}
 			}
 		}
 	}
@@ -262,7 +261,7 @@ func (n *Network) namedPorts() []schema.Ports {
 	for _, document := range c.Nodes {
 		out = append(out, document.Firewall.Restrict...)
 	}
-	for _, e := range n.firewallEntries() {
+	for _, e := range n.FirewallEntries() {
 		out = append(out, e.Ports...)
 	}
 

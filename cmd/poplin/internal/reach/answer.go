@@ -42,6 +42,8 @@ type Target struct {
 	// Node stands for its address on the underlay. With IsInner, and in a mesh, it is the gateway of its pods.
 	Node    string
 	IsInner bool
+	// IsOther stands for a further address of Node that is in nodePortAddresses, such as that of a VPN.
+	IsOther bool
 	// Address may be that of anything.
 	Address netip.Addr
 
@@ -76,6 +78,9 @@ func (t Target) String() string {
 	name += portText(t.Protocol, t.Port)
 	if t.IsInner {
 		name += " at its address in the pod network"
+	}
+	if t.IsOther {
+		name += " at an address in nodePortAddresses"
 	}
 	if t.Via != "" {
 		name += " on " + t.Via

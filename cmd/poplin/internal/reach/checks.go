@@ -124,6 +124,21 @@ func (n *Network) checkFirewall(host *node, a arrival) check {
 const roughRemedy = "to make that known, give Nodes their addresses, pin their subnets with Subnet documents, " +
 	"or give the pod the annotation poplin/ip"
 
+// checkOwnPorts applies the guards of the ports on which nodes talk to each other. Pods reach neither gossip nor a tunnel
+// without keys, and outside hosts do not reach such a tunnel.
+func (p packet) checkOwnPorts(number uint16) check {
+	c := p.config.Cluster
+	isGossip := number == c.Gossip.Port && (p.protocol == schema.TCP || p.protocol == schema.UDP)
+	hasNoKeys := c.Overlay.Backend == schema.BackendUDP || c.Overlay.Backend == schema.BackendVXLAN
+	isTunnel := number == c.Overlay.Port && p.protocol == schema.UDP && hasNoKeys
+
+	isPod := p.from.pod != nil || p.from.replaces
+	if (isGossip || isTunnel) && isPod || isTunnel && p.from.node == nil {
+		return result(api.Fails, Guard, "port %d of nodes is for nodes only", number)
+	}
+	return pass
+}
+
 // checkSourceRanges applies the loadBalancerSourceRanges of a Service.
 func (n *Network) checkSourceRanges(s *schema.Service, from sender) check {
 	c := result(api.Passes, NoCause, "%s is in the loadBalancerSourceRanges of %s (%s)", from, s.Meta.Name, s.Place)

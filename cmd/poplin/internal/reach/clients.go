@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -50,7 +51,7 @@ func (n *Network) clientRanges() []netip.Prefix {
 	out := slices.Concat(schema.NonPublicRanges(), c.Cluster.ClientCIDRs, c.Cluster.Masquerade.Exclude,
 		c.Cluster.Metrics.AllowFrom, c.Cluster.Gossip.AllowedCIDRs)
 
-	for _, e := range n.firewallEntries() {
+	for _, e := range n.FirewallEntries() {
 		out = append(out, e.From...)
 	}
 	for _, p := range c.Policies {
@@ -68,13 +69,34 @@ func (n *Network) clientRanges() []netip.Prefix {
 	return out
 }
 
-// firewallEntries returns the entries of the Cluster and of all Nodes.
-func (n *Network) firewallEntries() []schema.FirewallEntry {
+// FirewallEntries returns the entries of the Cluster and of all Nodes.
+func (n *Network) FirewallEntries() []schema.FirewallEntry {
 	out := slices.Clone(n.config.Cluster.Firewall.Allow)
 	for _, document := range n.config.Nodes {
 		out = append(out, document.Firewall.Allow...)
 	}
 	return out
+}
+
+// nodeClasses groups the nodes whose addresses are in the same ranges of the documents.
+func (n *Network) nodeClasses() [][]*node {
+	o := n.ownerIndex()
+	if o.classes != nil {
+		return o.classes
+	}
+
+	ranges, byKey := n.clientRanges(), map[string]int{}
+	for _, host := range n.managedNodes() {
+		key := fmt.Sprint(len(host.addresses), lists.Filter(ranges, func(r netip.Prefix) bool {
+			return slices.ContainsFunc(host.addresses, r.Contains) || slices.ContainsFunc(host.claims, r.Overlaps)
+		}))
+
+		if _, isKnown := byKey[key]; !isKnown {
+			byKey[key], o.classes = len(o.classes), append(o.classes, nil)
+		}
+		o.classes[byKey[key]] = append(o.classes[byKey[key]], host)
+	}
+	return o.classes
 }
 
 // Families returns the families that pods have, the preferred one first.

@@ -22,13 +22,14 @@ type Difference struct {
 	// way. No comparison of policies, firewalls or routes finds such a difference.
 	IsIndirect bool
 	// Exposes says that the internet now gets to a server that had no public port or route.
-	Exposes bool
+	// With Bypasses, it had some, but the new one leads around a restriction of theirs.
+	Exposes, Bypasses bool
 }
 
 // Compare returns the connections that end or begin from one revision to the next. Those of a client that is added or
 // removed do not count. isComplete is false if there are too many to try them all.
 func Compare(before, after *Network) (_ []Difference, isComplete bool) {
-	c := comparison{before: before, after: after, affected: findAffected(before, after)}
+	c := comparison{before: before, after: after, affected: findAffected(before, after), exposures: map[Server]exposure{}}
 	c.findClients()
 
 	hasClients := len(c.changedPods) > 0
@@ -71,6 +72,7 @@ type comparison struct {
 	nodes             []string
 	outsiders         []schema.AddrRange
 
+	exposures map[Server]exposure
 	questions int
 	found     []Difference
 }
@@ -142,7 +144,9 @@ func (c *comparison) compare(d dialed) {
 		if c.found[first+i].Reason == "" || client.Address == stranger {
 			c.found[first+i].Reason = found.reason()
 		}
-		c.found[first+i].Exposes = c.found[first+i].Exposes || found.Exposes
+		if found.Exposes {
+			c.found[first+i].Exposes, c.found[first+i].Bypasses = true, found.Bypasses
+		}
 		return &c.found[first+i]
 	}
 
@@ -196,13 +200,12 @@ func (c *comparison) mayRoute(piece schema.AddrRange, t Target) bool {
 type finding struct {
 	Difference
 	example Way
-	// exposed is the server that Exposes is about.
-	exposed Server
+	exposed exposure
 }
 
 func (f finding) reason() string {
 	if f.Exposes {
-		return f.exposed.String() + " had no port or route for outside clients"
+		return f.exposed.reason
 	}
 
 	reason, _ := f.example.Reason()
@@ -241,9 +244,13 @@ func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
 	f.Incidental = d.isUnused || !slices.ContainsFunc(working, func(w Way) bool {
 		return w.Verdict != api.Fails && !w.IsUnstoppable && (client.Pod.Name == "" || w.Server.Pod != client.Pod)
 	})
-	if !f.Ends && !f.Incidental && d.URL.Path == "" && f.Cause == Missing && schema.IsPublic(client.Address) {
-		f.exposed = lists.First(is, c.isExposed).Server
-		f.Exposes = f.exposed != Server{}
+	if !f.Ends && !f.Incidental && d.URL.Path == "" && f.Cause == Missing && client.Address == stranger {
+		for _, w := range is {
+			if w.Verdict == api.Passes && !f.Exposes {
+				f.exposed = c.exposureOf(w.Server)
+				f.Exposes, f.Bypasses = f.exposed.reason != "", f.exposed.wasRestricted
+			}
+		}
 	}
 	return f, true
 }
@@ -266,15 +273,44 @@ func (n *Network) askDialed(client Client, d dialed) Answer {
 	return n.Ask(client, d.Target)
 }
 
-// isExposed reports whether a way leads to a pod that the former revision had, without any port or route for outside clients.
-func (c *comparison) isExposed(w Way) bool {
-	server := c.before.pods[w.Server.Pod]
-	if w.Verdict != api.Passes || server == nil || c.before.config.Cluster.Ingress.ClassOf(server.Pod) != nil {
-		return false
+// exposure says what has kept the internet from a server. It is zero if nothing has.
+type exposure struct {
+	reason        string
+	wasRestricted bool
+}
+
+// exposureOf finds out what a new public port changes for a pod that the former revision had.
+func (c *comparison) exposureOf(s Server) exposure {
+	server := c.before.pods[s.Pod]
+	if known, isKnown := c.exposures[s]; isKnown || server == nil || c.before.config.Cluster.Ingress.ClassOf(server.Pod) != nil {
+		return known
 	}
 
-	isPublic := func(t Target) bool { return t.URL.Path != "" || t.Node != "" || t.Address.IsValid() }
-	return !slices.ContainsFunc(c.before.WaysTo(w.Server, ""), isPublic)
+	out := exposure{reason: s.String() + " had no port or route for outside clients"}
+	for _, t := range c.before.WaysTo(s, "") {
+		isURL := t.URL.Path != ""
+		if t.Family == schema.IPv6 || t.Address.Is6() || t.IsInner || t.Node == "" && !t.Address.IsValid() {
+			continue
+		}
+
+		answer := c.before.Ask(Client{Address: stranger}, t)
+		worst, route := answer.Worst(), c.before.RouteOf(t.URL)
+
+		switch isOpen := answer.Verdict() != api.Fails; {
+		case isOpen && !isURL:
+			c.exposures[s] = exposure{}
+			return exposure{}
+		case out.wasRestricted:
+		case isOpen:
+			out = exposure{}
+		case worst.Cause == SourceRanges, isURL && worst.Cause == Route && route != nil && route.IsRestricted():
+			out.reason, _ = worst.Reason()
+			out.wasRestricted = true
+		}
+	}
+
+	c.exposures[s] = out
+	return out
 }
 
 func (d dialed) api() api.Dialed {

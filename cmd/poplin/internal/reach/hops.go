@@ -17,7 +17,7 @@ func (p packet) send(e endpoint) Answer {
 	switch {
 	case len(e.address) == 0 || len(p.from.address) == 0:
 		return p.stop(result(api.Fails, Missing, "pods have no %s addresses", p.family))
-	case p.at == nil && e.host == nil && e.isInPodRanges(): // no guard stops a client that routes to an address of the host itself
+	case p.at == nil && e.isInPodRanges() && (e.host == nil || p.via != nil && p.via != e.host): // no guard is in front of the host itself
 		p.Server = p.serverOf(e)
 		return p.enter(func(p packet) Answer { return p.meets(p.checkRouted(e)).deliver(e) })
 	case e.host != nil && (p.at == nil || p.at == e.host):
@@ -141,10 +141,12 @@ func (p packet) leave(e endpoint) packet {
 	case !isOwn:
 	case p.translations > 0: // the route to the service range has chosen the source
 		from.address = slices.Compact(slices.Concat(tunnel, gateway))
-	case overlay.Backend == schema.BackendHostGW || overlay.Backend == schema.BackendNone:
+	case overlay.Backend == schema.BackendNone:
 		from.isInner, from.address = false, underlay
+	case overlay.Backend == schema.BackendHostGW:
+		from.address = gateway
 	case overlay.DirectRouting:
-		from.address = slices.Concat(tunnel, underlay)
+		from.address = slices.Compact(slices.Concat(tunnel, gateway))
 	}
 
 	p.from = from
@@ -175,8 +177,6 @@ func (p packet) arrive(e endpoint) Answer {
 	case e.host.isExternal:
 		p.Server = p.serverOf(e)
 		return p.stop(result(api.Unknown, Elsewhere, "%s is an external node, whose rules Poplin does not know", e.host.name))
-	case len(e.host.addresses) > 0 && !e.isInner && !ofFamily(e.host.addresses, p.family).IsValid():
-		return p.stop(result(api.Unknown, Elsewhere, "the cluster knows no %s address of %s", p.family, e.host.name))
 	}
 
 	if !isLocal {
@@ -209,6 +209,7 @@ func (p packet) reachHost(e endpoint) Answer {
 	if p.isFresh && p.from.pod != nil && p.translations == 0 {
 		p = p.meets(p.checkFirewall(e.host, p.arrival(e)))
 	}
+	p = p.meets(p.checkOwnPorts(e.port))
 
 	// A pod in a new namespace has no policy, and the firewall takes it for its node.
 	isOwnHost := p.isFresh && p.from.pod == nil

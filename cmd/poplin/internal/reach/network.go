@@ -17,6 +17,9 @@
 //	web.go       requests to a proxy
 //	trace.go     the nodes and policies that a way passes, for `poplin explain packet`
 //	targets.go   everything that a client can dial, and where it leads
+//	clients.go   the clients that the documents tell apart
+//	words.go     the documents that open a way
+//	affected.go  the clients and targets that a change concerns
 //	compare.go   the connections that end or begin from one revision to the next
 //
 // The verdict is api.Unknown where the result depends on something that only a host knows, such as the name of a link or
@@ -185,6 +188,11 @@ func (n *Network) Config() *schema.Config { return n.config }
 // Nodes returns the names of the nodes that run a daemon, sorted.
 func (n *Network) Nodes() []string {
 	return lists.Map(n.managedNodes(), func(host *node) string { return host.name })
+}
+
+// Hosts returns the names of all nodes, also the external ones.
+func (n *Network) Hosts() []string {
+	return lists.Map(n.nodes, func(host *node) string { return host.name })
 }
 
 // HasNode reports whether a node is known. It may be an external one.

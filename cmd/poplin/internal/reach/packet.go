@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -49,6 +50,7 @@ type endpoint struct {
 	// host is set for an address of a node. pod may then be one in the host's network.
 	host    *node
 	isInner bool
+	isOther bool // see Target
 	address address
 	port    uint16
 	// gateway is the node through which the others reach a device, or nil.
@@ -136,13 +138,27 @@ func (n *Network) locate(c Client) (client *pod, host *node) {
 	return client, client.node
 }
 
-// placesFor returns the nodes on which a pod is tried if its own is not known. They matter only at the ports of a node.
-func (n *Network) placesFor(t Target) []*node {
-	all := n.managedNodes()
-	if len(all) == 0 || t.Node == "" && !t.Address.IsValid() {
+// placesFor returns the nodes on which a pod is tried if its own is not known. They matter only at the ports of a node:
+// the pod runs on that node, or arrives with the address of another. One stands for all that the documents treat alike.
+func (n *Network) placesFor(t Target) (out []*node) {
+	dialed := cmp.Or(n.node(t.Node), n.ownerIndex().nodes[t.Address])
+	if dialed == nil && !t.Address.IsValid() {
 		return []*node{{name: AnyNode}}
 	}
-	return all
+
+	for _, class := range n.nodeClasses() {
+		if slices.Contains(class, dialed) {
+			out = append(out, dialed)
+		}
+		if other := lists.First(class, func(host *node) bool { return host != dialed }); other != nil {
+			out = append(out, other)
+		}
+	}
+
+	if len(out) == 0 {
+		return []*node{{name: AnyNode}}
+	}
+	return out
 }
 
 // familyOf returns the family in which a client dials a target.
@@ -160,7 +176,7 @@ func (n *Network) familyOf(c Client, t Target) schema.Family {
 		return s.Families[0]
 	}
 	if host := n.node(t.Node); host != nil {
-		for _, f := range n.families() {
+		for _, f := range append(n.families(), schema.Families()...) {
 			if ofFamily(host.addresses, f).IsValid() {
 				return f
 			}
@@ -199,7 +215,9 @@ func (p packet) dial(t Target) Answer {
 		return p.dialAddress(t)
 	case t.Node != "":
 		if host := p.node(t.Node); host != nil {
-			return p.send(p.hostEndpoint(host, t.IsInner, t.Port))
+			e := p.hostEndpoint(host, t.IsInner, t.Port)
+			e.isOther = t.IsOther
+			return p.send(e)
 		}
 		return p.stop(result(api.Fails, Missing, "there is no node %s", t.Node))
 	case p.pods[t.Pod] == nil:
@@ -259,8 +277,8 @@ func (n *Network) Lookup(c Client) Answer {
 		return Answer{{Verdict: api.Passes}}
 	case !dns.Enabled || len(dns.Addresses) == 0:
 		return Answer{Way{}.after(result(api.Fails, Missing, "the Cluster has no DNS (%s)", n.config.Cluster.Place))}
-	case client.DNSPolicy == schema.DNSDefault:
-		return Answer{Way{}.after(result(api.Fails, Missing, "%s has dnsPolicy: Default (%s)", c, client.Place))}
+	case !n.config.Cluster.ResolvesFor(client.Pod):
+		return Answer{Way{}.after(result(api.Fails, Missing, "%s has dnsPolicy: %s (%s)", c, client.DNSPolicy, client.Place))}
 	}
 	return n.Ask(c, Target{Address: dns.Addresses[0], Protocol: schema.UDP, Port: dnsPort})
 }

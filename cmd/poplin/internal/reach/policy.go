@@ -221,11 +221,19 @@ func (q question) remedy() string {
 	case q.peer.isResolver, other == nil:
 	case other.Namespace != q.own.Namespace:
 		entry = fmt.Sprintf("a namespaceSelector for %s=%s and a podSelector for %s in one entry",
-			schema.NamespaceNameLabel, other.Namespace, q.peer)
+			schema.NamespaceNameLabel, other.Namespace, q.peerSelector())
 	default:
-		entry = "a podSelector for " + q.peer.String()
+		entry = "a podSelector for " + q.peerSelector()
 	}
 	return fmt.Sprintf("to allow it, add an %s rule with %s, and %s", q.direction, entry, ports)
+}
+
+// peerSelector names the pod for a podSelector. All proxies of a class share their label.
+func (q question) peerSelector() string {
+	if class := q.config.Cluster.Ingress.ClassOf(q.peer.pod); class != nil {
+		return schema.ProxyLabel + "=" + class.Name
+	}
+	return q.peer.String()
 }
 
 // admitNode returns the rule that admits a host, directly and through Services. Its addresses come from its subnet, so the
@@ -240,12 +248,12 @@ func (q question) admitNode(ports string) string {
 		pin = fmt.Sprintf("pin the subnet of %s with a Subnet {node: %s, cidrs: [%s]}, and ", host.name, host.name, strings.Join(claimed, ", "))
 	}
 	if !tunnel.exact().IsValid() {
-		return fmt.Sprintf("to allow it, pin the subnet of %s with a Subnet document, and admit its first two addresses", host.name)
+		return fmt.Sprintf("to allow it, pin the subnet of %s with a Subnet document, and add an ingress rule with an ipBlock for its first "+
+			"two addresses, and %s; that also admits the clients whom %[1]s forwards", host.name, ports)
 	}
 
 	sources := slices.Concat(tunnel, gateway)
-	if overlay := q.config.Cluster.Overlay; overlay.DirectRouting || overlay.Backend == schema.BackendHostGW ||
-		overlay.Backend == schema.BackendNone {
+	if q.config.Cluster.Overlay.Backend == schema.BackendNone {
 		sources = append(sources, underlayAddress(host, family)...)
 	}
 

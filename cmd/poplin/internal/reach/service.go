@@ -235,7 +235,7 @@ func (p packet) nodeFrontend(e endpoint) Answer {
 // acceptsNodePorts checks whether an address of a node is among nodePortAddresses.
 func (p packet) acceptsNodePorts(e endpoint) check {
 	choice := p.config.Cluster.NodePortAddresses
-	if choice.All || choice.Primary && !e.isInner {
+	if choice.All || e.isOther || choice.Primary && !e.isInner {
 		return pass
 	}
 

@@ -2,12 +2,10 @@ package reach
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -79,6 +77,21 @@ func (n *Network) PublicTargets(s *schema.Service, p schema.ServicePort) (out []
 		if len(out) > 0 {
 			break
 		}
+	}
+	return out
+}
+
+// DialedPorts returns the ports that clients dial for a port of a Service. Nothing translates those of a headless one, so
+// they are the ports of its endpoints.
+func (n *Network) DialedPorts(s *schema.Service, p schema.ServicePort) (out []uint16) {
+	if s.Headless {
+		for _, server := range n.serversOf(s, p) {
+			out = lists.AppendNew(out, server.Port)
+		}
+	}
+
+	if len(out) == 0 {
+		return []uint16{p.Port}
 	}
 	return out
 }
@@ -197,6 +210,17 @@ func (n *Network) frontendAt(t Target) (*schema.Service, schema.ServicePort) {
 func (n *Network) WaysTo(server Server, path string) []Target {
 	out := n.dialedFor(server, map[Server]bool{})
 
+	for _, r := range n.config.Routes {
+		if r.Backend.ExternalName == "" || r.Backend.Port.Number != server.Port {
+			continue
+		}
+
+		a, err := netip.ParseAddr(r.Backend.ExternalName)
+		if owner := n.ownerIndex().nodes[a]; err == nil && (a == server.Address || owner != nil && owner.name == server.Node) {
+			out = append(out, n.requestsFor(r, path)...)
+		}
+	}
+
 	for _, e := range n.entrancesOf(server) {
 		if e.kind != ClusterIP {
 			continue
@@ -243,7 +267,7 @@ func (n *Network) variantsOf(t Target) (out []Target) {
 
 	families := n.families()
 	if host := n.node(t.Node); host != nil {
-		families = lists.AppendNew(families, lists.Map(host.addresses, schema.FamilyOf)...)
+		families = schema.Families() // a host may have addresses that its document does not list
 		for _, h := range n.hostPortsOf(host)[port{t.Protocol, t.Port}] {
 			if h.HasAddress() {
 				out = append(out, Target{Address: h.Address, Via: host.name, Protocol: t.Protocol, Port: t.Port})
@@ -252,17 +276,46 @@ func (n *Network) variantsOf(t Target) (out []Target) {
 	}
 
 	for _, t.Family = range families {
-		t.IsInner = false
 		out = append(out, t)
-		if t.IsInner = true; t.Node != "" {
-			out = append(out, t)
+		if t.Node != "" {
+			out = append(out, n.otherAddresses(t)...)
 		}
 	}
 	return out
 }
 
-// requestsFor returns the requests that a route may send to a path of its backend, or to any, at each entrance of its proxies.
-func (n *Network) requestsFor(r *schema.Route, path string) (out []Target) {
+// otherAddresses returns a port of a node at its further addresses. Hosts of clientCIDRs may also route to the one in the
+// pod network through another node, which replaces their address.
+func (n *Network) otherAddresses(t Target) (out []Target) {
+	cluster := n.config.Cluster
+	if schema.HasFamily(cluster.NodePortAddresses.CIDRs, t.Family) {
+		other := t
+		other.IsOther = true
+		out = append(out, other)
+	}
+	if !slices.Contains(n.families(), t.Family) {
+		return out
+	}
+
+	t.IsInner = true
+	out = append(out, t)
+	if len(cluster.ClientCIDRs)+len(cluster.Masquerade.Exclude) > 0 {
+		for _, router := range n.placesFor(t) {
+			if t.Via = router.name; router.name != t.Node {
+				out = append(out, t)
+			}
+		}
+	}
+	return out
+}
+
+// RequestsFor returns a URL at each entrance of the proxies of its route, with and without TLS.
+func (n *Network) RequestsFor(u schema.URL) []Target {
+	return n.requestsAt(n.RouteOf(u).Class, u, []string{u.Path})
+}
+
+// requestsFor returns the requests that a route may send to a path of its backend, or to any.
+func (n *Network) requestsFor(r *schema.Route, path string) []Target {
 	compiled := n.webIndex().compiled[r]
 	u := n.ExampleURL(r)
 
@@ -270,8 +323,12 @@ func (n *Network) requestsFor(r *schema.Route, path string) (out []Target) {
 	if path != "" {
 		paths = compiled.Sources(path)
 	}
+	return n.requestsAt(r.Class, u, paths)
+}
 
-	for _, proxy := range n.webIndex().proxies[r.Class] {
+// requestsAt returns the requests for some paths of a host at each entrance of the proxies of a class.
+func (n *Network) requestsAt(class string, u schema.URL, paths []string) (out []Target) {
+	for _, proxy := range n.webIndex().proxies[class] {
 		for _, number := range []uint16{ingress.HTTPSPort, ingress.HTTPPort} {
 			u.TLS = number == ingress.HTTPSPort
 			for _, t := range n.dialedFor(Server{Pod: proxy.Meta.Name, Protocol: schema.TCP, Port: number}, map[Server]bool{}) {
@@ -293,59 +350,17 @@ func (n *Network) IsAnnounced(a netip.Addr) bool {
 // HasFamily reports whether clients can dial a target in a family.
 func (n *Network) HasFamily(t Target, f schema.Family) bool {
 	s := cmp.Or(lists.Search(n.config.Services, t.Service), n.ownerIndex().nodePorts[port{t.Protocol, t.Port}])
-	switch {
+	lacks := func(host *node) bool { return len(host.addresses) > 0 && !ofFamily(host.addresses, f).IsValid() }
+
+	switch host := n.node(t.Node); {
 	case t.Address.IsValid():
 		return schema.FamilyOf(t.Address) == f
+	case host != nil && lacks(host), t.URL.Path != "" && slices.ContainsFunc(n.managedNodes(), lacks):
+		return false
+	case host != nil && s == nil && n.hostPortsOf(host)[port{t.Protocol, t.Port}] == nil:
+		return len(host.addresses) > 0 || slices.Contains(n.families(), f)
 	case s != nil && t.Pod.Name == "":
 		return slices.Contains(s.Families, f)
 	}
 	return slices.Contains(n.families(), f)
-}
-
-// Entrance names a target with the document that opens it. It is "" for the own address of a server.
-func (n *Network) Entrance(t Target) string {
-	at := port{t.Protocol, t.Port}
-	s := lists.First(n.ownerIndex().services[t.Address], func(s *schema.Service) bool {
-		_, found := findPort(s, t.Protocol, t.Port)
-		return found
-	})
-
-	switch host := n.node(t.Node); {
-	case t.URL.Path != "":
-		return t.String()
-	case t.Service.Name != "":
-		return fmt.Sprintf("the Service %s", t)
-	case s != nil:
-		return fmt.Sprintf("%s, an address of %s (%s)", t, s.Meta.Name, s.Place)
-	case host != nil && n.ownerIndex().nodePorts[at] != nil:
-		s = n.ownerIndex().nodePorts[at]
-		return fmt.Sprintf("%s, a node port of %s (%s)", t, s.Meta.Name, s.Place)
-	case host != nil && n.hostPortsOf(host)[at] != nil:
-		return fmt.Sprintf("its host port %s (%s)", t, n.hostPortsOf(host)[at][0].pod.Place)
-	case t.IsInner:
-		return "the host's address in the pod network"
-	}
-	return ""
-}
-
-// Allowance is Way.Allowance. If the server has no rule at all, it names the document that lacks one.
-func (n *Network) Allowance(w Way) string {
-	var lack string
-	switch server, host := n.pods[w.Server.Pod], n.node(w.Server.Node); {
-	case server != nil && len(n.policiesOf(server, policy.Ingress)) > 0, host != nil && n.filterOf(host).IsOn():
-	case server != nil && server.Place.File != "":
-		lack = fmt.Sprintf("no NetworkPolicy isolates %s (%s)", server.Meta.Name, server.Place)
-	case server != nil:
-		lack = fmt.Sprintf("no NetworkPolicy isolates %s", server.Meta.Name)
-	case host != nil:
-		lack = fmt.Sprintf("the firewall of %s is off (%s)", host.name, n.config.Cluster.Place)
-	}
-
-	switch {
-	case lack == "":
-		return w.Allowance()
-	case len(w.passed) == 0:
-		return lack
-	}
-	return w.Allowance() + "; " + lack
 }

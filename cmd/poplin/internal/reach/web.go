@@ -46,7 +46,7 @@ func (n *Network) webIndex() *web {
 // schemeAt returns "http" or "https" if a pod is a proxy that serves a port, and else "".
 func (n *Network) schemeAt(p *pod, at port) string {
 	switch {
-	case at.protocol != schema.TCP || n.config.Cluster.Ingress.ClassOf(p.Pod) == nil:
+	case at.protocol != schema.TCP || p.NodeName == "" || n.config.Cluster.Ingress.ClassOf(p.Pod) == nil:
 	case at.number == ingress.HTTPPort:
 		return "http"
 	case at.number == ingress.HTTPSPort:
@@ -180,7 +180,7 @@ func (n *Network) publicEntrances(c Client, class string, tls bool) []Target {
 // serve continues a way that has led to a proxy.
 func (n *Network) serve(w Way, u schema.URL) Answer {
 	proxy, at := n.pods[w.Server.Pod], port{w.Server.Protocol, w.Server.Port}
-	if w.Verdict == api.Fails {
+	if w.Verdict == api.Fails || w.Server == (Server{}) {
 		return Answer{w}
 	}
 

@@ -174,7 +174,7 @@ func (c *Change) noteWarnings(before, after schema.Diagnostics) {
 // Plan returns what follows from the documents alone. It has no node, and no operations.
 func (c *Change) Plan() api.Plan {
 	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}}
-	p.Errors = slices.Concat(c.next.Config.Unsafe, subjects.Plans.Errors(c.next.Config))
+	p.Errors = slices.Concat(c.next.Config.Unsafe, subjects.Plans.Errors(c.next.Config, nil))
 
 	switch {
 	case c.base == nil:

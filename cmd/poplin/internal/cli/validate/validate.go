@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema"
@@ -84,7 +86,7 @@ func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, outp
 		diagnostics = append(diagnostics, checkComposeFiles(ctx, tree, config)...)
 	}
 	if config != nil {
-		diagnostics = slices.Concat(diagnostics, hostfit.Warnings(config), subjects.Plans.Errors(config))
+		diagnostics = slices.Concat(diagnostics, hostfit.Warnings(config), subjects.Plans.Errors(config, publishedIn(ctx, tree)))
 	}
 
 	failsStrict := func(d schema.Diagnostic) bool { return !d.Advisory }
@@ -107,6 +109,16 @@ func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, outp
 		return exit.Silently(exit.Invalid)
 	}
 	return nil
+}
+
+// publishedIn reads the ports that the Projects of a directory publish. It is nil for documents from standard input.
+func publishedIn(ctx context.Context, tree source.Tree) consequence.Published {
+	if tree.Resolved == "" {
+		return nil
+	}
+
+	work := sync.OnceValue(func() *clone.WorkTree { return clone.OpenWorkTree(ctx, tree.Resolved) })
+	return func(p *schema.Project) []consequence.PublishedPort { return compose.ReadPublished(tree.Resolved, p, work()) }
 }
 
 // checkComposeFiles checks the compose files of a directory. config is nil if its documents are invalid.

@@ -14,7 +14,7 @@ type Rules struct {
 	// Compare has the functions that add the subject's consequences to each plan.
 	Compare map[Section]func(*Comparison)
 	// Errors returns what the documents ask for and do not achieve. Such errors fail `poplin validate` and each plan.
-	Errors func(*schema.Config) schema.Diagnostics
+	Errors func(*schema.Config, Published) schema.Diagnostics
 	// ComparePublished returns warnings about the ports that Projects publish. Only a plan in a clone has their files.
 	ComparePublished func(Projects) []api.Consequence
 	// Upgrade returns what closes when unchanged documents go from the previous release to this one.
@@ -44,11 +44,11 @@ type Subjects struct {
 	Firewalls reach.Firewalls
 }
 
-// Errors returns the errors of all subjects.
-func (s Subjects) Errors(c *schema.Config) (out schema.Diagnostics) {
+// Errors returns the errors of all subjects. published is nil without the files of Projects.
+func (s Subjects) Errors(c *schema.Config, published Published) (out schema.Diagnostics) {
 	for _, rules := range s.Rules {
 		if rules.Errors != nil {
-			out = append(out, rules.Errors(c)...)
+			out = append(out, rules.Errors(c, published)...)
 		}
 	}
 	return out
@@ -58,14 +58,20 @@ func (s Subjects) Errors(c *schema.Config) (out schema.Diagnostics) {
 type Projects struct {
 	// Before is nil for a first revision.
 	Before, After *schema.Config
-	// Published reads the ports of a Project of After. That is costly.
-	Published func(*schema.Project) []PublishedPort
+	// Published is for the Projects of After.
+	Published Published
 	// IsDeployed reports whether the change adds or changes a Project on a node.
 	IsDeployed func(p *schema.Project, node string) bool
 }
 
+// Published reads the ports of a Project from its compose files. That is costly.
+type Published func(*schema.Project) []PublishedPort
+
 // PublishedPort is an entry of ports that other hosts may dial.
 type PublishedPort struct {
+	// Service has the entry. Target is the first port of its container, or 0 if only the host knows that.
+	Service string
+	Target  uint16
 	// Ports are those of the host. The range is zero if Docker chooses the port, or if only the host knows its variable.
 	Ports schema.Ports
 	// Address is not valid if the entry names none.

@@ -45,7 +45,7 @@ func (r *reporter) problems(round.Snapshot) []record.Problem {
 	defer r.mu.Unlock()
 
 	if r.proven != current.Config {
-		r.proven, r.found = current.Config, problemsOf(rules.Prove(current.Config))
+		r.proven, r.found = current.Config, problemsOf(rules.Prove(current.Config, nil))
 	}
 	return append([]record.Problem(nil), r.found...)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -49,7 +50,7 @@ func (w *world) clientsFor(e *schema.Expectation) []reach.Client {
 			out = append(out, reach.Client{Pod: p.Meta.Name})
 		}
 	}
-	for _, name := range w.network.Nodes() {
+	for _, name := range w.network.Hosts() {
 		out = append(out, reach.Client{Node: name})
 	}
 
@@ -64,11 +65,15 @@ type entry struct {
 	schema.Clients
 	// node is set if the entry names one, and namespace is that of its pods.
 	node, namespace string
+	// hasOutsiders says that its range has hosts outside of the cluster. In allow, it then stands for those, and not for
+	// the pods whose addresses it also has.
+	hasOutsiders bool
 }
 
-func (w *world) entriesOf(e *schema.Expectation, list []schema.Clients) []entry {
+func (w *world) entriesOf(e *schema.Expectation, list []schema.Clients, clients []reach.Client) []entry {
 	return lists.Map(list, func(c schema.Clients) entry {
 		out := entry{Clients: c, namespace: cmp.Or(c.Namespace, e.Namespace)}
+		out.hasOutsiders = slices.ContainsFunc(clients, func(client reach.Client) bool { return c.Range.Contains(client.Address) })
 		if c.Namespace == "" && w.network.HasNode(c.Name) {
 			out.node = c.Name
 		}
@@ -116,7 +121,7 @@ func (e entry) narrowness() int {
 	switch {
 	case e.Group == schema.Everybody:
 		return 0
-	case e.Group != "":
+	case e.Group != "", e.Range.IsValid() && changes.IsWide(e.Range):
 		return 1
 	case e.Range.IsValid():
 		return 2 + e.Range.Bits()
@@ -128,5 +133,7 @@ func (e entry) narrowness() int {
 
 // isException reports whether one of some entries stands for a client, and is narrower than another entry.
 func (w *world) isException(others []entry, to entry, c reach.Client) bool {
-	return slices.ContainsFunc(others, func(e entry) bool { return e.narrowness() > to.narrowness() && w.matches(e, c) == api.Passes })
+	return slices.ContainsFunc(others, func(e entry) bool {
+		return e.narrowness() > to.narrowness() && (c.Address.IsValid() || !e.hasOutsiders) && w.matches(e, c) == api.Passes
+	})
 }

@@ -21,8 +21,8 @@ const (
 
 // futurePods returns pods that stand for all that could be added: one without labels, and for each peer in the policies of
 // some servers, those with just the labels that it asks for. More labels cannot make a pod less of an allowed client, so
-// if all of these are allowed or stopped, every new pod is.
-func (w *world) futurePods(servers []reach.Server) (out []reach.Client) {
+// if all of these are allowed or stopped, every new pod is. named has the namespaces that the Expectation tells apart.
+func (w *world) futurePods(servers []*schema.Pod, named []string) (out []reach.Client) {
 	seen := map[schema.Name]bool{}
 	add := func(namespace string, labels map[string]string) {
 		name := schema.Name{Namespace: namespace, Name: "{" + schema.SelectorText(labels) + "}"}
@@ -31,20 +31,22 @@ func (w *world) futurePods(servers []reach.Server) (out []reach.Client) {
 			out = append(out, reach.Client{Future: &schema.Pod{Meta: schema.Meta{Name: name, Labels: labels}}})
 		}
 	}
-	add(newNamespace, nil)
+
+	named = append([]string{newNamespace}, named...)
+	for _, namespace := range named {
+		add(namespace, nil)
+	}
 
 	var policies []*schema.NetworkPolicy
-	for _, s := range servers {
-		if p := w.pods[s.Pod]; p != nil {
-			policies = lists.AppendNew(policies, w.rules.Isolating(policy.Ingress, p)...)
-		}
+	for _, p := range servers {
+		policies = lists.AppendNew(policies, w.rules.Isolating(policy.Ingress, p)...)
 	}
 
 	for _, p := range policies {
 		for _, rule := range p.Ingress.Rules {
 			for _, peer := range rule.Peers {
-				for _, namespace := range w.namespacesFor(p, peer) {
-					for _, labels := range examples(peer.Pods) {
+				for _, namespace := range w.namespacesFor(p, peer, named) {
+					for _, labels := range w.examples(peer.Pods) {
 						add(namespace, labels)
 					}
 				}
@@ -56,7 +58,7 @@ func (w *world) futurePods(servers []reach.Server) (out []reach.Client) {
 
 // namespacesFor returns the namespaces in which a peer may match pods. A namespace gets labels only from a document, so
 // the others differ only by their names.
-func (w *world) namespacesFor(p *schema.NetworkPolicy, peer schema.PolicyPeer) []string {
+func (w *world) namespacesFor(p *schema.NetworkPolicy, peer schema.PolicyPeer, named []string) []string {
 	switch {
 	case peer.Block != nil:
 		return nil
@@ -64,7 +66,7 @@ func (w *world) namespacesFor(p *schema.NetworkPolicy, peer schema.PolicyPeer) [
 		return []string{p.Namespace}
 	}
 
-	out := []string{newNamespace}
+	out := slices.Clone(named)
 	for _, r := range *peer.Namespaces {
 		if r.Key == schema.NamespaceNameLabel {
 			out = append(out, r.Values...)
@@ -74,7 +76,7 @@ func (w *world) namespacesFor(p *schema.NetworkPolicy, peer schema.PolicyPeer) [
 }
 
 // examples returns the smallest sets of labels that a selector can match.
-func examples(selector *schema.LabelSelector) []map[string]string {
+func (w *world) examples(selector *schema.LabelSelector) []map[string]string {
 	out := []map[string]string{{}}
 	if selector == nil {
 		return out
@@ -85,6 +87,9 @@ func examples(selector *schema.LabelSelector) []map[string]string {
 		switch hasValues := func(o schema.LabelRequirement) bool { return o.Key == r.Key && o.Operator == schema.LabelIn }; {
 		case r.Operator == schema.LabelExists && !slices.ContainsFunc(*selector, hasValues):
 			values = []string{anyValue}
+			if classes := w.config.Cluster.Ingress.Classes; r.Key == schema.ProxyLabel && len(classes) > 0 {
+				values = lists.Map(classes, func(c schema.IngressClass) string { return c.Name })
+			}
 		case r.Operator != schema.LabelIn:
 			continue
 		}

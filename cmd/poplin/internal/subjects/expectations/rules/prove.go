@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
 	firewallrules "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
@@ -25,11 +27,29 @@ type world struct {
 	hostPods map[string][]*schema.Pod
 	// everybody is the result of clientsFor without ranges, or nil.
 	everybody []reach.Client
+	// followed counts the ways of all proofs.
+	followed int
 }
 
-func newWorld(c *schema.Config) *world {
+// maxWays limits the proofs of one revision to a few seconds. A node needs their result before it can accept the revision.
+const maxWays = 1_000_000
+
+// tooLarge is the problem of each statement that is not proven within maxWays.
+const tooLarge = "the Expectations of these documents need more than 1,000,000 connections for their proof; " +
+	"state fewer, or name the clients in deny instead of only"
+
+// ask is reach.Network.Ask, and counts the work.
+func (w *world) ask(c reach.Client, t reach.Target) reach.Answer {
+	answer := w.network.Ask(c, t)
+	w.followed += len(answer)
+	return answer
+}
+
+// newWorld returns the world of a revision. published may be nil.
+func newWorld(c *schema.Config, published consequence.Published) *world {
 	if len(c.Cluster.RuntimePods) > 0 {
 		_, c = access.WithContainers(c, c)
+		addProjects(c, published)
 	}
 
 	w := &world{
@@ -50,6 +70,8 @@ type failure struct {
 	place   schema.Place
 	path    string
 	message string
+	// isHarmless says that only the Expectation needs a correction, because a client that it names is gone.
+	isHarmless bool
 }
 
 const pathTo = "spec.to"
@@ -76,23 +98,34 @@ type way struct {
 
 // prove returns the failures of an Expectation, at most one for each statement.
 func (w *world) prove(e *schema.Expectation) (out []failure) {
+	// Without this, admission would reject the revision, and so its revocations.
+	if err := panics.Catch(func() error { out = w.findFailures(e); return nil }); err != nil {
+		return []failure{{place: e.Place, path: pathTo, message: err.Error()}}
+	}
+	return out
+}
+
+func (w *world) findFailures(e *schema.Expectation) (out []failure) {
 	d, err := w.findDestination(e)
 	if err != nil {
-		return []failure{{e.To.Place, pathTo, fmt.Sprintf("to %s: %v", e.To.Text, err)}}
+		return []failure{{place: e.To.Place, path: pathTo, message: fmt.Sprintf("to %s: %v", e.To.Text, err)}}
 	}
 
 	p := &proof{world: w, destination: d, expectation: e, clients: w.clientsFor(e)}
-	p.allow, p.deny = w.entriesOf(e, e.Allow), w.entriesOf(e, e.Deny)
+	p.allow, p.deny = w.entriesOf(e, e.Allow, p.clients), w.entriesOf(e, e.Deny, p.clients)
 
 	check := func(field string, entries []entry, counterexample func(entry) string) {
 		for i, entry := range entries {
-			problem := "it matches no pod, node or address"
+			f := failure{place: entry.Place, path: fmt.Sprintf("spec.%s[%d]", field, i), message: "it matches no pod, node or address"}
 			if slices.ContainsFunc(p.clients, func(c reach.Client) bool { return w.matches(entry, c) != api.Fails }) {
-				problem = counterexample(entry)
+				f.message = counterexample(entry)
+			} else {
+				f.isHarmless = field == "deny" || entry.Name != ""
 			}
 
-			if problem != "" {
-				out = append(out, failure{entry.Place, fmt.Sprintf("spec.%s[%d]", field, i), field + " " + entry.Text + ": " + problem})
+			if f.message != "" {
+				f.message = field + " " + entry.Text + ": " + f.message
+				out = append(out, f)
 			}
 		}
 	}
@@ -101,7 +134,7 @@ func (w *world) prove(e *schema.Expectation) (out []failure) {
 
 	if e.Only {
 		if problem := p.checkOnly(); problem != "" {
-			out = append(out, failure{e.Place, "spec.only", "only: " + problem})
+			out = append(out, failure{place: e.Place, path: "spec.only", message: "only: " + problem})
 		}
 	}
 	return out
@@ -111,13 +144,17 @@ func (w *world) prove(e *schema.Expectation) (out []failure) {
 func (p *proof) checkAllowed(e entry) string {
 	clients := lists.Filter(p.clients, func(c reach.Client) bool { return p.matches(e, c) != api.Fails && !p.isException(p.deny, e, c) })
 
-	// The range of a LAN or a VPN means its hosts, and not the nodes and pods whose addresses it also has.
-	isOutside := func(c reach.Client) bool { return c.Address.IsValid() }
-	if e.Range.IsValid() && slices.ContainsFunc(clients, isOutside) {
-		clients = lists.Filter(clients, isOutside)
-	}
-
 	for _, c := range clients {
+		if p.followed > maxWays {
+			return tooLarge
+		}
+
+		// Nothing can be proven about the rules of an external node, so a group does not ask for that.
+		isExternal := c.Node != "" && !slices.Contains(p.network.Nodes(), c.Node)
+		if e.hasOutsiders && !c.Address.IsValid() || e.Group != "" && isExternal {
+			continue
+		}
+
 		if problem := p.checkClient(c, e.Group != ""); problem != "" {
 			return problem
 		}
@@ -140,12 +177,16 @@ func (p *proof) checkClient(c reach.Client, isOfGroup bool) string {
 		}
 	}
 
+	if !c.Address.IsValid() {
+		targets = p.inEachFamily(targets)
+	}
+
 	if lookup := p.network.Lookup(c); p.needsDNS && lookup.Verdict() != api.Passes {
 		return fmt.Sprintf("%s cannot look up the name: %s", c, reasonOf(lookup.Worst()))
 	}
 
 	// With a traffic policy Local, clients use the node ports of the nodes that have an endpoint.
-	answers := lists.Map(targets, func(t reach.Target) reach.Answer { return p.network.Ask(c, t) })
+	answers := lists.Map(targets, func(t reach.Target) reach.Answer { return p.ask(c, t) })
 	hasEntrance := slices.ContainsFunc(answers, func(a reach.Answer) bool { return a.Verdict() != api.Fails })
 
 	for i, answer := range answers {
@@ -153,120 +194,29 @@ func (p *proof) checkClient(c reach.Client, isOfGroup bool) string {
 		worst := answer.Worst()
 
 		if answer.Verdict() != api.Passes && (!hasEntrance || worst.Cause != reach.NoLocalEndpoint || targets[i].Node == "") {
-			return fmt.Sprintf("%s %s %s: %s", c, verb[answer.Verdict()], targets[i], reasonOf(worst))
+			family := consequence.Either(targets[i].Family == 0, "", " by "+targets[i].Family.String())
+			return fmt.Sprintf("%s %s %s%s: %s", c, verb[answer.Verdict()], targets[i], family, reasonOf(worst))
 		}
 	}
 	return ""
 }
 
+// inEachFamily returns the targets in each family that both they and the pods have.
+func (p *proof) inEachFamily(targets []reach.Target) (out []reach.Target) {
+	for _, t := range targets {
+		families := lists.Filter(p.network.Families(), func(f schema.Family) bool { return p.network.HasFamily(t, f) })
+		if len(families) < 2 {
+			families = []schema.Family{0}
+		}
+
+		for _, t.Family = range families {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
 func reasonOf(w reach.Way) string {
 	reason, remedy := w.Reason()
 	return strings.TrimSuffix(reason+"; "+remedy, "; ")
-}
-
-// checkDenied returns a connection of an entry's clients that gets through, or "".
-func (p *proof) checkDenied(e entry) string {
-	isWide := e.Group == schema.AllPods || e.Group == schema.Everybody || e.Labels != nil && len(e.Labels) == 0
-
-	return p.findIntruder(false, func(c reach.Client) bool {
-		return (c.Future == nil || isWide) && p.matches(e, c) != api.Fails && !p.isException(p.allow, e, c)
-	})
-}
-
-// checkOnly returns a connection that gets through although no entry of allow stands for its client, or "".
-func (p *proof) checkOnly() string {
-	// Whatever the internet may request from a proxy is no secret for others.
-	isPublic := p.path != "" && slices.ContainsFunc(p.allow, func(e entry) bool { return e.Group == schema.Internet })
-
-	return p.findIntruder(isPublic, func(c reach.Client) bool {
-		return !slices.ContainsFunc(p.allow, func(e entry) bool { return p.matches(e, c) == api.Passes })
-	})
-}
-
-// findIntruder tries each way to the servers with some clients. It returns a connection that gets through, or else one
-// that may, or "".
-func (p *proof) findIntruder(skipsRoutes bool, isUnwanted func(reach.Client) bool) (doubt string) {
-	p.findWays()
-
-	for _, c := range lists.Filter(slices.Concat(p.clients, p.futures), isUnwanted) {
-		for _, w := range p.ways {
-			if !p.mayDial(c, w) || skipsRoutes && w.URL.Path != "" {
-				continue
-			}
-
-			for _, found := range p.network.Ask(c, w.Target) {
-				switch {
-				case !p.intrudes(c, found):
-				case found.Verdict == api.Passes || found.Cause == reach.NotListening || found.Cause == reach.DoubtfulProbe:
-					return fmt.Sprintf("%s gets through to %s: %s", c, p.describe(w.Target, found), p.network.Allowance(found))
-				case doubt == "" && found.Depends != "":
-					doubt = fmt.Sprintf("%s may get through to %s, depending on %s: %s",
-						c, p.describe(w.Target, found), found.Depends, p.network.Allowance(found))
-				case doubt == "":
-					doubt = fmt.Sprintf("%s may get through to %s: %s", c, p.describe(w.Target, found), reasonOf(found))
-				}
-			}
-		}
-	}
-	return doubt
-}
-
-func (p *proof) findWays() {
-	if p.futures != nil {
-		return
-	}
-	p.futures = p.futurePods(p.servers)
-
-	seen := map[reach.Target]bool{}
-	for _, server := range p.servers {
-		for _, t := range p.network.WaysTo(server, p.path) {
-			if seen[t] {
-				continue
-			}
-			seen[t] = true
-
-			w := way{Target: t}
-			if names, isAll := p.network.Candidates(t); !isAll {
-				w.candidates = map[schema.Name]bool{}
-				for _, name := range names {
-					w.candidates[name] = true
-				}
-			}
-			p.ways = append(p.ways, w)
-		}
-	}
-}
-
-// mayDial reports whether a way is worth a question for a client.
-func (p *proof) mayDial(c reach.Client, w way) bool {
-	switch pod := p.pods[c.Pod]; {
-	case c.Address.IsValid() && w.Address.IsValid():
-		return c.Address.Is4() == w.Address.Is4()
-	case c.Address.IsValid():
-		return w.Family == schema.FamilyOf(c.Address)
-	case w.Via != "" && p.network.IsAnnounced(w.Address), w.Family != 0 && !slices.Contains(p.network.Families(), w.Family):
-		return false
-	case pod != nil && p.path != "" && p.config.Cluster.Ingress.ClassOf(pod) != nil:
-		return false // the proxies serve the URL
-	case pod != nil && w.candidates != nil:
-		return w.candidates[c.Pod]
-	}
-	return true
-}
-
-// intrudes reports whether a way may bring a client to one of the servers, although some rule could stop it.
-func (p *proof) intrudes(c reach.Client, w reach.Way) bool {
-	isItself := c.Pod.Name != "" && w.Server.Pod == c.Pod
-	isOtherPath := p.path != "" && w.Path != "" && w.Path != p.path
-
-	return w.Verdict != api.Fails && !w.IsUnstoppable && !isItself && !isOtherPath && slices.Contains(p.servers, w.Server)
-}
-
-// describe names a server, and the way to it unless that is its own address.
-func (p *proof) describe(t reach.Target, w reach.Way) string {
-	entrance := p.network.Entrance(t)
-	if entrance == "" {
-		return w.Server.String()
-	}
-	return fmt.Sprintf("%s by %s", w.Server, entrance)
 }

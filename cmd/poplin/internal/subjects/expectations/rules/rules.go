@@ -1,13 +1,15 @@
 // Package rules proves Expectations, and says what a revision changes for them. It is pure.
 //
 // A proof asks package reach about each client and each way, as a plan and `poplin explain packet` do. It uses only the
-// documents, so that it gives the same result on a laptop and on every node.
+// documents, so that it gives the same result on a laptop and on every node. Only `validate` adds the published ports of Projects.
 //
 //	rules.go     what validate, admission and a plan get
-//	prove.go     the statements of an Expectation, and their counterexamples
+//	prove.go     the statements of an Expectation, and the counterexamples to allow
+//	exclude.go   those to deny and only
 //	server.go    what the field to stands for
 //	clients.go   whom the entries of allow and deny stand for
 //	future.go    the pods that do not exist yet
+//	projects.go  the containers of Projects
 //	weakened.go  Expectations that promise less than before
 package rules
 
@@ -32,13 +34,13 @@ var Plan = consequence.Rules{
 	Errors:  Prove,
 }
 
-// Prove returns an error for each statement of an Expectation that does not hold.
-func Prove(c *schema.Config) (out schema.Diagnostics) {
+// Prove returns an error for each statement of an Expectation that does not hold. published may be nil.
+func Prove(c *schema.Config, published consequence.Published) (out schema.Diagnostics) {
 	if len(c.Expectations) == 0 {
 		return nil
 	}
 
-	w := newWorld(c)
+	w := newWorld(c, published)
 	for _, e := range c.Expectations {
 		for _, f := range w.prove(e) {
 			out = append(out, schema.Diagnostic{
@@ -58,7 +60,7 @@ func checkBroken(step guard.Step) string {
 	}
 
 	var before *world
-	after := newWorld(step.After)
+	after := newWorld(step.After, nil)
 	for _, e := range step.After.Expectations {
 		failures := after.prove(e)
 		if len(failures) == 0 {
@@ -66,7 +68,7 @@ func checkBroken(step guard.Step) string {
 		}
 
 		if before == nil {
-			before = newWorld(step.Before)
+			before = newWorld(step.Before, nil)
 		}
 
 		known := before.prove(e)
@@ -74,7 +76,7 @@ func checkBroken(step guard.Step) string {
 			known = nil
 		}
 
-		for _, f := range failures {
+		for _, f := range lists.Filter(failures, func(f failure) bool { return !f.isHarmless }) {
 			isKnown := func(k failure) bool { return k.path == f.path || k.path == pathTo }
 			if !slices.ContainsFunc(known, isKnown) {
 				return fmt.Sprintf("it breaks the Expectation %s (%s): %s", e.Meta.Name, f.place, f.message)

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/guard"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // TestProofs compares what validate, admission and a plan say about edits with testdata.
@@ -23,7 +24,7 @@ func TestProofs(t *testing.T) {
 			after := goldentest.Config(t, edited)
 
 			fmt.Fprintf(&out, "%s\n", name)
-			for _, d := range Prove(after) {
+			for _, d := range Prove(after, nil) {
 				fmt.Fprintf(&out, "  %s: %s\n", d.Object, d.Message)
 			}
 			if checkBroken(guard.Step{Before: before, After: after}) != "" {
@@ -49,8 +50,8 @@ func TestKnownFailureHoldsNothingBack(t *testing.T) {
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}
 `
 	failing := goldentest.Config(t, documents)
-	if len(Prove(failing)) != 1 {
-		t.Fatalf("want one failure: %v", Prove(failing))
+	if len(Prove(failing, nil)) != 1 {
+		t.Fatalf("want one failure: %v", Prove(failing, nil))
 	}
 
 	if reason := checkBroken(guard.Step{Before: failing, After: goldentest.Config(t, "# a comment\n"+documents)}); reason != "" {
@@ -58,5 +59,25 @@ func TestKnownFailureHoldsNothingBack(t *testing.T) {
 	}
 	if reason := checkBroken(guard.Step{Before: failing, After: goldentest.Config(t, documents+closed)}); !strings.Contains(reason, "allow node-2") {
 		t.Errorf("another statement fails: %q", reason)
+	}
+}
+
+// TestPublishedPort checks that a port in a compose file is a way to its container.
+func TestPublishedPort(t *testing.T) {
+	c := goldentest.Config(t, strings.Replace(goldentest.RosterText, "spec: {", "spec: {runtimePods: [docker], ", 1)+`---
+{apiVersion: poplin/v1alpha1, kind: Project, metadata: {name: shop}, spec: {path: shop, nodeName: node-1, pods: [db]}}
+---
+{apiVersion: poplin/v1alpha1, kind: Expectation, metadata: {name: e}, spec: {to: "com.docker.compose.service=db:5432", deny: [internet]}}
+`)
+	if errors := Prove(c, nil); len(errors) > 0 {
+		t.Fatalf("without a published port: %v", errors)
+	}
+
+	errors := Prove(c, func(*schema.Project) []consequence.PublishedPort {
+		ports := schema.Ports{Protocol: schema.TCP, PortRange: schema.PortRange{First: 15432, Last: 15432}}
+		return []consequence.PublishedPort{{Service: "db", Target: 5432, Ports: ports}}
+	})
+	if len(errors) != 1 || !strings.Contains(errors[0].Message, "by its host port node-1:15432") {
+		t.Errorf("with one: %v", errors)
 	}
 }

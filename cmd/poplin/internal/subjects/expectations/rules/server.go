@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -22,6 +23,8 @@ type destination struct {
 	servers []reach.Server
 	// path is what the servers get for a URL, or "".
 	path string
+	// isOnlyURL says that the route of a URL redirects, or leads out of the cluster. The URL is then the only way.
+	isOnlyURL bool
 }
 
 // findDestination resolves the field to of an Expectation. Names mean what they mean for `poplin explain packet`.
@@ -34,6 +37,10 @@ func (w *world) findDestination(e *schema.Expectation) (d destination, err error
 		return d, errors.New("no route takes that URL")
 	case to.URL != nil:
 		d.named = []reach.Target{{URL: *to.URL}}
+		if route := w.network.RouteOf(*to.URL); route.Options.Location != nil || route.Backend.ExternalName != "" {
+			d.isOnlyURL = true
+			return d, nil
+		}
 	case to.Address.IsValid():
 		d.named, err = numbered(reach.Target{Address: to.Address}, to)
 	case to.Labels != nil:
@@ -45,7 +52,8 @@ func (w *world) findDestination(e *schema.Expectation) (d destination, err error
 	case to.Kind == "" && to.Namespace == "" && w.network.HasNode(to.Name):
 		d.named, err = numbered(reach.Target{Node: to.Name}, to)
 	default:
-		return d, fmt.Errorf("there is no %s %s", cmp.Or(to.Kind, "Service, pod or node"), name)
+		return d, fmt.Errorf("there is no %s %s; for a server outside of the cluster, write its address",
+			cmp.Or(to.Kind, "Service, pod or node"), name)
 	}
 	if err != nil {
 		return d, err
@@ -59,7 +67,50 @@ func (w *world) findDestination(e *schema.Expectation) (d destination, err error
 	if len(d.servers) == 0 {
 		return d, errors.New("it leads to no server that the documents know")
 	}
-	return d, nil
+	return d, cmp.Or(lists.Map(d.servers, w.checkServer)...)
+}
+
+// checkServer refuses a port that is most likely a typo, or only a guess.
+func (w *world) checkServer(s reach.Server) error {
+	isPort := func(p schema.ContainerPort) bool { return p.Protocol == s.Protocol && p.Port == s.Port }
+	isDeclaredBy := func(p *schema.Pod) bool { return slices.ContainsFunc(p.Ports, isPort) }
+
+	if s.Node != "" && w.config.Cluster.NodePortRange.Contains(s.Port) && !slices.ContainsFunc(w.hostPods[s.Node], isDeclaredBy) {
+		opens := func(e schema.FirewallEntry) bool {
+			return slices.ContainsFunc(e.Ports, func(p schema.Ports) bool { return p.Contains(s.Port) })
+		}
+		if !slices.ContainsFunc(w.network.FirewallEntries(), opens) {
+			return fmt.Errorf("no Service has the node port %d", s.Port)
+		}
+	}
+
+	container := w.pods[s.Pod]
+	if container == nil || container.NodeName != "" {
+		return nil
+	}
+
+	for _, p := range w.config.Projects {
+		service := container.Labels[serviceLabel]
+		if isOf(p, container) && service != "" && len(p.Pods) > 0 && !slices.Contains(p.Pods, service) {
+			return fmt.Errorf("%s is not in spec.pods of the Project %s (%s), so no policy applies to it", service, p.Meta.Name, p.Meta.Place)
+		}
+	}
+
+	var numbered []schema.PolicyPort
+	for _, p := range w.rules.Isolating(policy.Ingress, container) {
+		for _, rule := range p.Ingress.Rules {
+			numbered = append(numbered, lists.Filter(rule.Ports, func(p schema.PolicyPort) bool { return p.Name == "" })...)
+		}
+	}
+
+	isOpened := slices.ContainsFunc(numbered, func(p schema.PolicyPort) bool { return p.Range.Contains(s.Port) })
+	switch declared := lists.First(container.Ports, isPort); {
+	case declared.Name != "" && len(numbered) > 0:
+		return fmt.Errorf("the documents do not say which number the port %s has in %s; write that number in targetPort", declared.Name, s.Pod)
+	case declared.Port == 0 && len(container.Ports) > 0 && !isOpened:
+		return lacksPort(s.Pod, container.Ports)
+	}
+	return nil
 }
 
 // numbered returns a target whose ports no document declares.
@@ -100,10 +151,9 @@ func (w *world) serviceDestination(s *schema.Service, to schema.Destination) (d 
 		}
 
 		t := reach.Target{Service: s.Meta.Name, Protocol: p.Protocol, Port: p.Port}
-		if s.Headless { // nothing translates its ports
-			t.Port = cmp.Or(p.Target.Number, p.Port)
+		for _, t.Port = range w.network.DialedPorts(s, p) {
+			d.named = append(d.named, t)
 		}
-		d.named = append(d.named, t)
 		d.public = append(d.public, w.network.PublicTargets(s, p)...)
 	}
 
@@ -117,22 +167,26 @@ func (w *world) serviceDestination(s *schema.Service, to schema.Destination) (d 
 	return d, err
 }
 
-// podTargets returns the ports of some pods. A Pod that declares ports must declare this one, so that a typo proves nothing.
+// podTargets returns the ports of some pods. If all declare ports, one must declare this one, so that a typo is an error.
 func (w *world) podTargets(pods []*schema.Pod, to schema.Destination) (out []reach.Target, err error) {
 	if len(pods) == 0 {
-		return nil, errors.New("it matches no pod")
+		return nil, errors.New("it matches no pod; containers are known only from selectors, and from spec.pods of Projects")
 	}
+
+	isMeant := func(port schema.ContainerPort) bool { return meansPort(to, port) }
+	mayListen := func(p *schema.Pod) bool {
+		return len(p.Ports) == 0 || p.NodeName == "" || slices.ContainsFunc(p.Ports, isMeant)
+	}
+	isPlausible := to.Port.Number != 0 && slices.ContainsFunc(pods, mayListen)
 
 	for _, p := range pods {
 		t := reach.Target{Pod: p.Meta.Name}
-		isMeant := func(port schema.ContainerPort) bool { return meansPort(to, port) }
-
 		for _, port := range lists.Filter(p.Ports, isMeant) {
 			t.Protocol, t.Port = port.Protocol, port.Port
 			out = append(out, t)
 		}
 
-		if !slices.ContainsFunc(p.Ports, isMeant) && to.Port.Number != 0 && (len(p.Ports) == 0 || p.NodeName == "") {
+		if !slices.ContainsFunc(p.Ports, isMeant) && isPlausible {
 			t.Protocol, t.Port = cmp.Or(to.Protocol, schema.TCP), to.Port.Number
 			out = append(out, t)
 		}

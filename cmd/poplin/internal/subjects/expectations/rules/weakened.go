@@ -2,8 +2,8 @@ package rules
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
@@ -19,6 +19,7 @@ func compare(c *consequence.Comparison) {
 	name := func(e *schema.Expectation) schema.Name { return e.Meta.Name }
 
 	var added, changed []string
+	var w *world
 	for was, now := range changes.Pairs(before.Expectations, after.Expectations, name) {
 		if was == nil {
 			added = append(added, now.Meta.Name.String())
@@ -28,7 +29,11 @@ func compare(c *consequence.Comparison) {
 			continue
 		}
 
-		successors := lists.Filter(after.Expectations, func(e *schema.Expectation) bool { return destinationKey(e) == destinationKey(was) })
+		if w == nil {
+			w = newWorld(after, nil)
+		}
+
+		successors := w.successorsOf(was)
 		switch lost := lostStatements(was, successors); {
 		case len(lost) == 0:
 			changed = append(changed, was.Meta.Name.String())
@@ -45,59 +50,60 @@ func compare(c *consequence.Comparison) {
 	c.AddNames(consequence.Other, "Expectations: %d changed, and none weaker", changed)
 }
 
-// destinationKey is equal for two spellings of a destination.
-func destinationKey(e *schema.Expectation) string {
-	to := e.To
-	if to.URL != nil {
-		return to.URL.String()
-	}
+// successorsOf returns the Expectations whose destination includes that of a former one, however they spell it.
+func (w *world) successorsOf(was *schema.Expectation) []*schema.Expectation {
+	former, err := w.findDestination(was)
 
-	namespace := cmp.Or(to.Namespace, e.Namespace)
-	if to.Address.IsValid() {
-		namespace = ""
-	}
-	return fmt.Sprintln(to.Address, to.Kind, namespace, to.Name, to.Labels, to.Port, cmp.Or(to.Protocol, schema.TCP))
+	return lists.Filter(w.config.Expectations, func(e *schema.Expectation) bool {
+		if e.Namespace == was.Namespace && e.To.Text == was.To.Text {
+			return true
+		}
+		if err != nil {
+			return false
+		}
+
+		d, _ := w.findDestination(e) // one with an error names nothing
+		return len(lists.Without(former.named, d.named)) == 0
+	})
 }
 
 // lostStatements describes what an Expectation has promised, and its successors do not.
 func lostStatements(was *schema.Expectation, successors []*schema.Expectation) (lost []string) {
-	keeps := func(old schema.Clients, list func(*schema.Expectation) []schema.Clients) bool {
-		return slices.ContainsFunc(successors, func(e *schema.Expectation) bool { return includes(e, list(e), was, old) })
+	// gaps returns the entries that a successor has added to a list, and that are exceptions to a former entry.
+	gaps := func(old schema.Clients, e *schema.Expectation, list, former []schema.Clients) []schema.Clients {
+		return lists.Filter(list, func(c schema.Clients) bool { return mayOverlap(old, c) && !includes(was, former, e, c) })
 	}
 
 	for _, old := range was.Allow {
-		if !keeps(old, func(e *schema.Expectation) []schema.Clients { return e.Allow }) {
-			lost = append(lost, "it no longer needs "+old.Text+" to get through")
+		keeps := func(e *schema.Expectation) bool {
+			return includes(e, e.Allow, was, old) && len(gaps(old, e, e.Deny, was.Deny)) == 0
+		}
+		if !slices.ContainsFunc(successors, keeps) {
+			lost = append(lost, "it no longer needs all of "+old.Text+" to get through")
 		}
 	}
+
 	for _, old := range was.Deny {
-		if !keeps(old, func(e *schema.Expectation) []schema.Clients { return e.Deny }) {
-			lost = append(lost, "it no longer keeps "+old.Text+" out")
+		keeps := func(e *schema.Expectation) bool {
+			return (includes(e, e.Deny, was, old) || e.Only && !includes(e, e.Allow, was, old)) && len(gaps(old, e, e.Allow, was.Allow)) == 0
+		}
+		if !slices.ContainsFunc(successors, keeps) {
+			lost = append(lost, "it no longer keeps all of "+old.Text+" out")
 		}
 	}
 
-	if was.Only && !slices.ContainsFunc(successors, func(e *schema.Expectation) bool { return e.Only }) {
-		return append(lost, "it no longer keeps everybody else out")
+	if !was.Only {
+		return lost
 	}
 
-	// A further entry of allow is an exception to only, and to a wider entry of deny. One successor without any is enough.
-	var exceptions []string
-	for _, e := range successors {
-		if was.Only && !e.Only || !was.Only && len(e.Deny) == 0 {
-			continue
-		}
-
-		exceptions = nil
-		for _, c := range e.Allow {
-			if (was.Only || mayOverlap(was.Deny, c)) && !includes(was, was.Allow, e, c) {
-				exceptions = append(exceptions, "it now lets "+c.Text+" in")
-			}
-		}
-		if len(exceptions) == 0 {
+	further := []string{"it no longer keeps everybody else out"}
+	for _, e := range lists.Filter(successors, func(e *schema.Expectation) bool { return e.Only }) {
+		added := lists.Filter(e.Allow, func(c schema.Clients) bool { return !includes(was, was.Allow, e, c) })
+		if further = lists.Map(added, func(c schema.Clients) string { return "it now lets " + c.Text + " in" }); len(further) == 0 {
 			break
 		}
 	}
-	return append(lost, exceptions...)
+	return append(lost, further...)
 }
 
 // includes reports whether an entry in a list of one Expectation stands for all clients of an entry of another.
@@ -119,17 +125,23 @@ func includes(owner *schema.Expectation, list []schema.Clients, other *schema.Ex
 	})
 }
 
-// mayOverlap reports whether some entries may stand for a client of another one.
-func mayOverlap(list []schema.Clients, c schema.Clients) bool {
-	return slices.ContainsFunc(list, func(wide schema.Clients) bool {
-		switch {
-		case wide.Group == schema.Internet:
-			return c.Range.IsValid() && schema.IsPublic(c.Range.Addr())
-		case wide.Range.IsValid() && c.Range.IsValid():
-			return wide.Range.Overlaps(c.Range)
-		case wide.Labels != nil && c.Labels != nil:
-			return len(c.Labels) > len(wide.Labels)
-		}
-		return wide.Name == ""
-	})
+// mayOverlap reports whether an entry may stand for some of the clients of a wider one. A name may be that of a pod or a node.
+func mayOverlap(wide, c schema.Clients) bool {
+	isPrivate := func(p netip.Prefix) bool { return p.Bits() <= c.Range.Bits() && p.Contains(c.Range.Addr()) }
+
+	switch {
+	case wide.Group == schema.Everybody || c.Group == schema.Everybody:
+		return true
+	case wide.Group == schema.Internet:
+		return c.Range.IsValid() && !slices.ContainsFunc(schema.NonPublicRanges(), isPrivate)
+	case wide.Range.IsValid():
+		return wide.Range.Overlaps(c.Range) || c.Group == schema.Internet
+	case wide.Group == schema.AllNodes:
+		return c.Name != "" || c.Range.IsValid() && c.Range.IsSingleIP()
+	case wide.Group == schema.AllPods:
+		return c.Name != "" || c.Labels != nil
+	case wide.Labels != nil:
+		return c.Name != "" || len(c.Labels) > len(wide.Labels)
+	}
+	return false
 }

@@ -131,8 +131,13 @@ func (s standIns) find(namespace string, labels map[string]string, test func(*sc
 	return nil
 }
 
-// add returns the stand-in with some labels. It returns nil if a documented pod has just these.
+// add returns the stand-in with some labels. It returns nil if a documented pod has just these, and for those of a proxy,
+// which is never a container.
 func (s standIns) add(namespace string, labels map[string]string, isNew bool) *schema.Pod {
+	if labels[schema.ProxyLabel] != "" {
+		return nil
+	}
+
 	name := standInName(namespace, labels)
 	isEqual := func(p *schema.Pod) bool { return countOwnLabels(p.Labels) == countOwnLabels(labels) }
 	if p := s.byName[name]; p != nil || s.find(namespace, labels, isEqual) != nil {

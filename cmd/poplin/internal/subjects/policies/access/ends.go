@@ -110,7 +110,7 @@ func (r Revision) stateOf(p *schema.Pod) state {
 	}
 
 	if len(s.addresses) == 0 {
-		s.addresses = lists.Map(r.Config.Cluster.PodCIDRs, netip.Prefix.Addr)
+		s.addresses = lists.Map(r.Config.Cluster.PodCIDRs, func(r netip.Prefix) netip.Addr { return r.Addr().Next().Next() })
 	}
 	return s
 }
