@@ -149,8 +149,8 @@ spec: {to: "s%[1]d:80", allow: [app=s%d], deny: [internet], only: true}
 			var validate, one, all time.Duration
 			for b.Loop() {
 				validate += run(" 0 errors", "poplin", "validate", "expecting")
-				one += run("no longer reach", baseline, "plan", "--base", "base", "one")
-				all += run("no longer reach", baseline, "plan", "--base", "base", "all")
+				one += run("harmful effect", baseline, "plan", "--base", "base", "one")
+				all += run("harmful effect", baseline, "plan", "--base", "base", "all")
 			}
 
 			b.ReportMetric(float64(validate.Milliseconds())/float64(b.N), "ms/validate")
