@@ -118,7 +118,9 @@ func publishedIn(ctx context.Context, tree source.Tree) consequence.Published {
 	}
 
 	work := sync.OnceValue(func() *clone.WorkTree { return clone.OpenWorkTree(ctx, tree.Resolved) })
-	return func(p *schema.Project) []consequence.PublishedPort { return compose.ReadPublished(tree.Resolved, p, work()) }
+	return func(p *schema.Project) []consequence.PublishedPort {
+		return compose.ReadPublished(tree.Resolved, p, work())
+	}
 }
 
 // checkComposeFiles checks the compose files of a directory. config is nil if its documents are invalid.

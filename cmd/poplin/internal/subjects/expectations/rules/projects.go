@@ -34,7 +34,9 @@ func addProjects(c *schema.Config, published consequence.Published) {
 			labels := map[string]string{projectLabel: p.NameOnHost(), serviceLabel: service}
 			name := schema.Name{Namespace: p.Meta.Name.Namespace, Name: "{" + schema.SelectorText(labels) + "}"}
 
-			isSame := func(pod *schema.Pod) bool { return pod.Namespace == p.Meta.Name.Namespace && maps.Equal(pod.Labels, labels) }
+			isSame := func(pod *schema.Pod) bool {
+				return pod.Namespace == p.Meta.Name.Namespace && maps.Equal(pod.Labels, labels)
+			}
 			if !slices.ContainsFunc(c.Pods, isSame) {
 				c.Pods = append(c.Pods, &schema.Pod{Meta: schema.Meta{Name: name, Labels: labels}})
 			}
