@@ -218,7 +218,7 @@ func (f *fileParser) kind(n *syntax.Node) (documentKind, bool) {
 		return documentKind{}, false
 	}
 	at := cmp.Or(n.Key("kind"), n).Position()
-	if mistake := explainKind(apiVersion, kind, f.file.reads.features); mistake != "" {
+	if mistake := explainKind(apiVersion, kind, f.file.reads); mistake != "" {
 		if groupOf(apiVersion) == schema.Group {
 			mistake = withUpgradeHint(mistake)
 		}

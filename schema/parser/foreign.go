@@ -133,7 +133,7 @@ func foreignKind(document []byte, reads kindFilter) (name string, at int) {
 		kind, at = topField(document, "kind:")
 	}
 	_, supported := kindOf(apiVersion, kind, reads)
-	if supported || apiVersion == "" || kind == "" || explainKind(apiVersion, kind, reads.features) != "" {
+	if supported || apiVersion == "" || kind == "" || explainKind(apiVersion, kind, reads) != "" {
 		return "", 0
 	}
 	return foreignName(apiVersion, kind), at

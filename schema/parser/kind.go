@@ -108,8 +108,8 @@ func suggestKind(name string) string {
 
 // explainKind returns the message for an unsupported kind that is a mistake for
 // a supported one, or "" for a foreign kind.
-func explainKind(apiVersion, kind string, on features) string {
-	if on.has(policyFeature) {
+func explainKind(apiVersion, kind string, reads kindFilter) string {
+	if reads.features.has(policyFeature) {
 		if mistake := explainPolicyKind(apiVersion, kind); mistake != "" {
 			return mistake
 		}
@@ -123,7 +123,9 @@ func explainKind(apiVersion, kind string, on features) string {
 	names := make([]string, 0, len(documentKinds))
 	for _, k := range documentKinds {
 		// A kind that only resembles one of these, as NodeList resembles PodList, is a foreign one.
-		if k.feature() != 0 || k.wasForeign || k.isList() && k.name != "List" {
+		// But an Expectation with a wrong apiVersion is a mistake, which would switch its check off.
+		isCheck := k.name == kind && kind == expectationKind.name && !slices.Contains(reads.skipped, kind)
+		if k.feature() != 0 || k.wasForeign && !isCheck || k.isList() && k.name != "List" {
 			continue
 		}
 		if k.name == kind {

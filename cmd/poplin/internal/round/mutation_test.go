@@ -43,8 +43,8 @@ func TestEveryPosition(t *testing.T) {
 	wrong := []any{0, -1, 1.5, 1 << 40, true, "x", []any{nil}, []any{[]any{}}, map[string]any{"x": nil}}
 	isLabel := regexp.MustCompile(`/(metadata/labels|spec/selector|spec/nodeSelector)/|^Ingress.*/metadata/annotations/`)
 	// An element cannot be absent. The kind null is a foreign one, as in release 0.1.0.
-	// So is a Project with the apiVersion null, as in release 0.3.0, and such an Expectation, as in 0.5.0.
-	notComparable := regexp.MustCompile(`\[\]$|^[^/]*/kind$|^(Project|Expectation)[^/]*/apiVersion$`)
+	// So is a Project with the apiVersion null, as in release 0.3.0.
+	notComparable := regexp.MustCompile(`\[\]$|^[^/]*/kind$|^Project[^/]*/apiVersion$`)
 	// Without one of these fields, an entry of the firewall opens more. So null is refused, and does not count as absent.
 	mustHaveValue := regexp.MustCompile(`/firewall/allow\[\]/[a-z]+$`)
 	seen := map[string]bool{}
