@@ -17,7 +17,7 @@ func (p packet) send(e endpoint) Answer {
 	switch {
 	case len(e.address) == 0 || len(p.from.address) == 0:
 		return p.stop(result(api.Fails, Missing, "pods have no %s addresses", p.family))
-	case p.at == nil && e.isInPodRanges() && (e.host == nil || p.via != nil && p.via != e.host): // no guard is in front of the host itself
+	case p.at == nil && e.host == nil && e.isInPodRanges(): // no guard stops a client that routes to an address of the host itself
 		p.Server = p.serverOf(e)
 		return p.enter(func(p packet) Answer { return p.meets(p.checkRouted(e)).deliver(e) })
 	case e.host != nil && (p.at == nil || p.at == e.host):

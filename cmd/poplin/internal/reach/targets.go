@@ -284,27 +284,17 @@ func (n *Network) variantsOf(t Target) (out []Target) {
 	return out
 }
 
-// otherAddresses returns a port of a node at its further addresses. Hosts of clientCIDRs may also route to the one in the
-// pod network through another node, which replaces their address.
+// otherAddresses returns a port of a node at its further addresses. Routing to the one in the pod network through
+// another node gains a client nothing, because nodes replace its address only on the way to pods.
 func (n *Network) otherAddresses(t Target) (out []Target) {
-	cluster := n.config.Cluster
-	if schema.HasFamily(cluster.NodePortAddresses.CIDRs, t.Family) {
+	if schema.HasFamily(n.config.Cluster.NodePortAddresses.CIDRs, t.Family) {
 		other := t
 		other.IsOther = true
 		out = append(out, other)
 	}
-	if !slices.Contains(n.families(), t.Family) {
-		return out
-	}
-
-	t.IsInner = true
-	out = append(out, t)
-	if len(cluster.ClientCIDRs)+len(cluster.Masquerade.Exclude) > 0 {
-		for _, router := range n.placesFor(t) {
-			if t.Via = router.name; router.name != t.Node {
-				out = append(out, t)
-			}
-		}
+	if slices.Contains(n.families(), t.Family) {
+		t.IsInner = true
+		out = append(out, t)
 	}
 	return out
 }
