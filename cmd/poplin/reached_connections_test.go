@@ -323,9 +323,9 @@ func (r *labRevision) newDial(from string, to labTarget, address netip.Addr, end
 	}
 
 	if isOutside(from) {
-		d.Place, d.Source, d.Mark = lab.ClientName, netip.MustParseAddr(from), nodeNumber(cmp.Or(to.via, r.announcers[address]))
-		if d.Mark == 0 && to.Address.IsValid() {
-			d.Mark = nodeNumber("node-2")
+		d.Place, d.Source = lab.ClientName, netip.MustParseAddr(from)
+		if to.via != "" || to.Address.IsValid() {
+			d.Mark = nodeNumber(r.routerOf(to))
 		}
 	}
 
@@ -335,4 +335,15 @@ func (r *labRevision) newDial(from string, to labTarget, address netip.Addr, end
 		d.Unawaited = len(backend.Servers) == 0
 	}
 	return d, backend
+}
+
+// routerOf returns the node that gets the packets of an outside client for a pod, a Service or an address. See openReachedLab.
+func (r *labRevision) routerOf(to labTarget) string {
+	if p := lists.Search(r.Pods, nameOf(to.Pod)); p != nil {
+		return cmp.Or(to.via, p.NodeName)
+	}
+	if to.Address.IsValid() {
+		return cmp.Or(to.via, r.announcers[to.Address], "node-2")
+	}
+	return cmp.Or(to.via, "node-1")
 }

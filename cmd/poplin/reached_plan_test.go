@@ -33,29 +33,21 @@ func trendOf(before, after *labRevision, k labConnection) int {
 }
 
 // checkPlan checks that a plan lists exactly the connections that have ended or begun, and is harmful if one has ended.
-// It only counts the connections that a plan does not promise to list.
 func (c *reachedCheck) checkPlan(name string, plan api.Plan, before *labRevision, compared []labConnection) {
 	c.counts[name+": plans"]++
 	isHarmful := slices.ContainsFunc(plan.Consequences, func(q api.Consequence) bool { return q.Severity == api.Harmful })
 
 	for _, k := range compared {
 		was, is, trend := before.outcomes[k].verdict(), c.current.outcomes[k].verdict(), trendOf(before, c.current, k)
-		entries := lists.Filter(plan.Connections, func(e api.ConnectionChange) bool { return listsConnection(e, k) })
+		routers := lists.AppendNew(nil, before.routerOf(k.to), c.current.routerOf(k.to))
+		entries := lists.Filter(plan.Connections, func(e api.ConnectionChange) bool { return listsConnection(e, k, routers) })
+
+		if trend != 0 && !slices.ContainsFunc(entries, func(e api.ConnectionChange) bool { return e.Ends == (trend < 0) }) {
+			c.disagree(name+": missed", "%s: %s → %s\nbefore: %s\nafter: %s", k, was, is, answerIn(before, k), answerIn(c.current, k))
+		}
 
 		switch {
-		case trend == 0 || slices.ContainsFunc(entries, func(e api.ConnectionChange) bool { return e.Ends == (trend < 0) }):
-		case slices.Contains(outsideServers, k.to.Dialed):
-			c.counts[name+": not listed, because a pod dials an outside server at its own address"]++
-		case isUnknownIn(before, k) || isUnknownIn(c.current, k):
-			c.counts[fmt.Sprintf("%s: not listed, because a verdict is unknown: %s → %s", name, was, is)]++
-			continue
-		default:
-			c.disagree(name+": missed", "%s: %s → %s", k, was, is)
-		}
-		switch {
 		case trend >= 0 || isHarmful:
-		case slices.Contains(outsideServers, k.to.Dialed):
-			c.counts[name+": ended at an outside server's own address, without a harmful consequence"]++
 		case isIncidental(before, k):
 			c.counts[name+": ended incidentally, without a harmful consequence"]++
 		default:
@@ -64,6 +56,7 @@ func (c *reachedCheck) checkPlan(name string, plan api.Plan, before *labRevision
 
 		for _, e := range entries {
 			switch {
+			case e.To.Via != "" && len(routers) > 1: // the packets have tried only one of its two verdicts
 			case e.Before != was && e.Before != api.Unknown, e.After != is && e.After != api.Unknown:
 				c.disagree(name+": wrongly listed", "%s: %s → %s, but listed as %s → %s: %s", k, was, is, e.Before, e.After, e.Reason)
 			case trend == 0:
@@ -73,15 +66,22 @@ func (c *reachedCheck) checkPlan(name string, plan api.Plan, before *labRevision
 	}
 }
 
-func isUnknownIn(r *labRevision, k labConnection) bool {
-	return reach.Assume(r.Config, subjects.Firewalls).Ask(k.question()).Verdict() == api.Unknown
+func answerIn(r *labRevision, k labConnection) string {
+	answer := reach.Assume(r.Config, subjects.Firewalls).Ask(k.question()).API()
+	return fmt.Sprintf("%s: %s", answer.Verdict, answer.Reason)
 }
 
-// listsConnection reports whether an entry of a plan stands for a connection.
-func listsConnection(e api.ConnectionChange, k labConnection) bool {
+// listsConnection reports whether an entry of a plan stands for a connection. An outside client sends it to one of routers.
+func listsConnection(e api.ConnectionChange, k labConnection, routers []string) bool {
 	to := e.To
 	if to.LastPort = 0; e.To.Port <= k.to.Port && k.to.Port <= e.To.LastPort {
 		to.Port = k.to.Port
+	}
+	if slices.Contains(routers, to.Via) {
+		to.Via = ""
+	}
+	if slices.Contains(outsideServers, k.to.Dialed) && schema.AddrRange(to.Outside).Contains(k.to.Address) {
+		to.Address, to.Outside = k.to.Address, api.AddressRange{}
 	}
 	if to != k.to.Dialed && (to.URL == "" || to.URL != k.to.URL) {
 		return false

@@ -150,6 +150,9 @@ var metadataAddresses = []netip.Prefix{
 	netip.MustParsePrefix("fd00:42::42/128"), netip.MustParsePrefix("fd20:ce::254/128"),
 }
 
+// MetadataRanges returns the ranges for which IsMetadataAddress is true.
+func MetadataRanges() []netip.Prefix { return slices.Clone(metadataAddresses) }
+
 // IsMetadataAddress reports whether an address is that of a cloud's metadata service, which pods may not reach by default.
 func IsMetadataAddress(a netip.Addr) bool { return view.Owns(metadataAddresses, a) }
 

@@ -62,7 +62,7 @@ type AddressRange struct {
 	Last  netip.Addr `json:"last"`
 }
 
-// Dialed is what a client connects to. One of Pod, Service, Node, Address and URL is set.
+// Dialed is what a client connects to. One of Pod, Service, Node, Address, Outside and URL is set.
 type Dialed struct {
 	Pod     string `json:"pod,omitempty"`     // NAMESPACE/NAME, at its own address
 	Service string `json:"service,omitempty"` // NAMESPACE/NAME, at its cluster IP
@@ -70,8 +70,13 @@ type Dialed struct {
 	Node string `json:"node,omitempty"`
 	// Address is that of a load balancer, or an external IP.
 	Address netip.Addr `json:"address,omitzero"`
+	// Outside stands for those hosts of a range that are outside of the cluster. Its clients are pods.
+	Outside AddressRange `json:"outside,omitzero"`
 	// URL is a typical URL of a route.
 	URL string `json:"url,omitempty"`
+
+	// Via is set if the entry holds only for outside clients whose packets arrive at this node.
+	Via string `json:"via,omitempty"`
 
 	// Protocol is tcp, udp or sctp. LastPort is set if the entry stands for the ports from Port to LastPort.
 	Protocol string `json:"protocol,omitempty"`

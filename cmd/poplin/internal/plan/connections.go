@@ -176,8 +176,16 @@ func rangeText(r api.AddressRange) string {
 }
 
 func targetText(d reach.Difference) string {
-	if d.To.LastPort == 0 {
-		return d.Target.String()
+	ports := fmt.Sprint(d.To.Port)
+	if d.To.LastPort > 0 {
+		ports += fmt.Sprint("-", d.To.LastPort)
 	}
-	return fmt.Sprintf("%s:%d-%d/%s", d.To.Node, d.To.Port, d.To.LastPort, d.To.Protocol)
+
+	switch {
+	case d.To.Outside.First.IsValid():
+		return fmt.Sprintf("port %s/%s of %s", ports, d.To.Protocol, rangeText(d.To.Outside))
+	case d.To.LastPort > 0:
+		return fmt.Sprintf("%s:%s/%s", d.To.Node, ports, d.To.Protocol)
+	}
+	return d.Target.String()
 }

@@ -35,6 +35,12 @@ func TestConnections(t *testing.T) {
 			}
 			for _, c := range p.Connections {
 				to := strings.TrimSpace(strings.Join([]string{c.To.Pod, c.To.Service, c.To.Node, c.To.URL}, " "))
+				if c.To.Outside.First.IsValid() {
+					to = "outside " + rangeText(c.To.Outside)
+				}
+				if c.To.Via != "" {
+					to = "via " + c.To.Via + " " + to
+				}
 				fmt.Fprintf(&out, "    %s → %s: %s > %s:%d/%s, incidental: %t\n",
 					c.Before, c.After, clientsText(c), to, c.To.Port, c.To.Protocol, c.Incidental)
 			}

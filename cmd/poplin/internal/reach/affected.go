@@ -128,9 +128,11 @@ func (n *Network) selected(s *schema.Service) []schema.Name {
 // dialed is a target with what a comparison needs to know about it.
 type dialed struct {
 	Target
-	// isProgram says that the target is a port of a program of the host. lastPort is set if it stands for a range of those.
+	// isProgram says that the target is a port of a program of the host.
 	isProgram bool
-	lastPort  uint16
+	// outside is the range of outside hosts for which Address stands, if any. lastPort is set if Port stands for a range.
+	outside  schema.AddrRange
+	lastPort uint16
 	// isUnused says that no document needs the target, as with a port of a host on which nothing is known to listen.
 	isUnused bool
 	// isAffected says that it may have other answers for any client.

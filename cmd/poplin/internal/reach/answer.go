@@ -166,6 +166,8 @@ type Way struct {
 	// obstacle is the check that has set Verdict, and passed has those that name a rule which allows the connection.
 	obstacle check
 	passed   []check
+	// dependsOnEntry says that the verdict depends on the node that gets an outside client's packets.
+	dependsOnEntry bool
 	// seen is the client as the server sees it.
 	seen sender
 }
@@ -255,6 +257,10 @@ func (a Answer) Verdict() api.Verdict {
 	return api.Fails
 }
 
+func (a Answer) dependsOnEntry() bool {
+	return slices.ContainsFunc(a, func(w Way) bool { return w.dependsOnEntry })
+}
+
 // Worst returns the first way that fails, or else the first one in doubt, or else the first one.
 func (a Answer) Worst() Way {
 	for _, verdict := range [...]api.Verdict{api.Fails, api.Unknown} {
@@ -279,11 +285,16 @@ func (a Answer) API() api.Reach {
 	return out
 }
 
+// agree reports whether some answers have the same verdict.
+func agree(cases []Answer) bool {
+	return !slices.ContainsFunc(cases, func(a Answer) bool { return a.Verdict() != cases[0].Verdict() })
+}
+
 // either joins the answers for cases of which it is not known which one holds. If they differ, what passes is in doubt.
 // circumstance completes "that depends on".
 func either(circumstance string, cases ...Answer) Answer {
 	all := slices.Concat(cases...)
-	if !slices.ContainsFunc(cases, func(a Answer) bool { return a.Verdict() != cases[0].Verdict() }) {
+	if agree(cases) {
 		return all
 	}
 

@@ -14,19 +14,22 @@ import (
 // Outsiders cuts a range of addresses into the pieces that the documents tell apart, and leaves out those of the cluster.
 // Any address of a piece gets the same answers as all others.
 func (n *Network) Outsiders(whole netip.Prefix, moreCuts ...netip.Prefix) []schema.AddrRange {
-	own := n.innerRanges()
-	for _, host := range n.nodes {
-		for _, a := range host.addresses {
-			own = append(own, exactly(a)...)
-		}
-	}
-	own = schema.Outermost(append(own, unusable...))
-
+	own := schema.Outermost(slices.Concat(n.innerRanges(), n.nodeAddresses(), unusable))
 	pieces := split(schema.RangeOf(whole), slices.Concat(own, n.clientRanges(), moreCuts))
 	return slices.DeleteFunc(pieces, func(r schema.AddrRange) bool {
 		i, found := slices.BinarySearchFunc(own, r.First, func(p netip.Prefix, a netip.Addr) int { return p.Addr().Compare(a) })
 		return found || i > 0 && own[i-1].Contains(r.First)
 	})
+}
+
+// nodeAddresses returns the known addresses of the nodes on the underlay.
+func (n *Network) nodeAddresses() (out []netip.Prefix) {
+	for _, host := range n.nodes {
+		for _, a := range host.addresses {
+			out = append(out, exactly(a)...)
+		}
+	}
+	return out
 }
 
 // unusable has the ranges from which no other host sends.

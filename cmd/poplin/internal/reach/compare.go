@@ -60,7 +60,9 @@ func Compare(before, after *Network) (_ []Difference, isComplete bool) {
 			}
 		}
 	}
-	return c.found, true
+
+	isComplete = c.compareEgress()
+	return c.found, isComplete
 }
 
 // comparison has the clients that both revisions have, and collects the differences.
@@ -88,12 +90,7 @@ func (c *comparison) findClients() {
 
 	c.nodes = lists.Filter(c.after.Nodes(), func(name string) bool { return c.before.node(name) != nil })
 
-	cuts := slices.Concat(c.before.clientRanges(), c.before.innerRanges())
-	for _, host := range c.before.nodes {
-		for _, a := range host.addresses {
-			cuts = append(cuts, exactly(a)...)
-		}
-	}
+	cuts := slices.Concat(c.before.clientRanges(), c.before.innerRanges(), c.before.nodeAddresses())
 	for _, family := range c.after.families() {
 		c.outsiders = append(c.outsiders, c.after.Outsiders(netip.PrefixFrom(family.Wildcard(), 0), cuts...)...)
 	}
@@ -131,12 +128,7 @@ func (c *comparison) podsFor(d dialed) []schema.Name {
 // compare asks both revisions about each client of a target. Clients with the same verdicts and cause share a difference.
 func (c *comparison) compare(d dialed) {
 	first := len(c.found)
-	ask := func(client Client) *Difference {
-		found, differs := c.ask(client, d)
-		if !differs {
-			return nil
-		}
-
+	add := func(client Client, found finding) *Difference {
 		i := slices.IndexFunc(c.found[first:], found.isLike)
 		if i < 0 {
 			i, c.found = len(c.found)-first, append(c.found, found.Difference)
@@ -156,18 +148,21 @@ func (c *comparison) compare(d dialed) {
 			continue
 		}
 
-		switch found := ask(Client{Address: Sample(piece)}); {
-		case found == nil:
-		case len(found.Addresses) > 0 && found.Addresses[len(found.Addresses)-1].Last.Next() == piece.First:
-			found.Addresses[len(found.Addresses)-1].Last = piece.Last
-		default:
-			found.Addresses = append(found.Addresses, api.AddressRange(piece))
+		client := Client{Address: Sample(piece)}
+		for _, found := range c.askOutsider(client, d) {
+			shared := add(client, found)
+			if last := len(shared.Addresses) - 1; last >= 0 && shared.Addresses[last].Last.Next() == piece.First {
+				shared.Addresses[last].Last = piece.Last
+			} else {
+				shared.Addresses = append(shared.Addresses, api.AddressRange(piece))
+			}
 		}
 	}
 
 	for _, name := range c.podsFor(d) {
-		if found := ask(Client{Pod: name}); found != nil {
-			found.Pods = append(found.Pods, name.String())
+		if found, differs := c.ask(Client{Pod: name}, d); differs {
+			shared := add(Client{Pod: name}, found)
+			shared.Pods = append(shared.Pods, name.String())
 		}
 	}
 
@@ -175,10 +170,29 @@ func (c *comparison) compare(d dialed) {
 		if !d.isAffected {
 			break
 		}
-		if found := ask(Client{Node: name}); found != nil {
-			found.Nodes = append(found.Nodes, name)
+		if found, differs := c.ask(Client{Node: name}, d); differs {
+			shared := add(Client{Node: name}, found)
+			shared.Nodes = append(shared.Nodes, name)
 		}
 	}
+}
+
+// askOutsider returns the differences for an outside client. If its verdict depends on the node that gets its packets,
+// each node is asked by itself. Otherwise a pod could move away from that node, and both verdicts would be unknown.
+func (c *comparison) askOutsider(client Client, d dialed) (out []finding) {
+	overall, differs := c.ask(client, d)
+	if overall.dependsOnEntry {
+		for _, d.Via = range c.nodes {
+			if found, differs := c.ask(client, d); differs {
+				out = append(out, found)
+			}
+		}
+	}
+
+	if differs && len(out) == 0 {
+		return []finding{overall}
+	}
+	return out
 }
 
 // mayRoute reports whether an outside host can get to a target in one of the revisions, as far as the Cluster is concerned.
@@ -201,6 +215,8 @@ type finding struct {
 	Difference
 	example Way
 	exposed exposure
+	// dependsOnEntry says that the node which gets the client's packets matters in one of the revisions.
+	dependsOnEntry bool
 }
 
 func (f finding) reason() string {
@@ -213,11 +229,37 @@ func (f finding) reason() string {
 }
 
 func (f finding) isLike(d Difference) bool {
-	return f.Before == d.Before && f.After == d.After && f.Incidental == d.Incidental && f.Cause == d.Cause && f.IsIndirect == d.IsIndirect
+	return f.Before == d.Before && f.After == d.After && f.Ends == d.Ends && f.To == d.To &&
+		f.Incidental == d.Incidental && f.Cause == d.Cause && f.IsIndirect == d.IsIndirect
 }
 
-// ranks orders the verdicts. A change between two of the same rank is none.
-var ranks = map[api.Verdict]int{api.Fails: 0, api.Partly: 1, api.Unknown: 1, api.Passes: 2}
+// rank orders answers from the worst to the best. One in doubt is better if some of its ways pass for certain, and worse
+// if some fail for certain.
+func (a Answer) rank() int {
+	const (
+		fails = iota
+		doubtWithFailures
+		doubt
+		partly
+		doubtWithPasses
+		passes
+	)
+	has := func(v api.Verdict) bool { return slices.ContainsFunc(a, func(w Way) bool { return w.Verdict == v }) }
+
+	switch verdict := a.Verdict(); {
+	case verdict == api.Fails:
+		return fails
+	case verdict == api.Partly:
+		return partly
+	case verdict == api.Passes:
+		return passes
+	case has(api.Fails):
+		return doubtWithFailures
+	case has(api.Passes):
+		return doubtWithPasses
+	}
+	return doubt
+}
 
 // ask compares the answers for one client.
 func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
@@ -226,12 +268,13 @@ func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
 
 	f := finding{Difference: Difference{Target: d.Target}}
 	f.Before, f.After = was.Verdict(), is.Verdict()
-	if ranks[f.Before] == ranks[f.After] {
+	f.dependsOnEntry = was.dependsOnEntry() || is.dependsOnEntry()
+	if was.rank() == is.rank() {
 		return f, false
 	}
 
 	f.To = d.api()
-	f.Ends = ranks[f.After] < ranks[f.Before]
+	f.Ends = is.rank() < was.rank()
 
 	better, working := c.after, is
 	f.example = was.Worst()
@@ -267,7 +310,8 @@ func (n *Network) askDialed(client Client, d dialed) Answer {
 		}
 	}
 
-	if d.Address.IsValid() && n.ownerIndex().services[d.Address] == nil && n.ownerIndex().nodes[d.Address] == nil {
+	isFrontend := d.Address.IsValid() && !d.outside.First.IsValid()
+	if isFrontend && n.ownerIndex().services[d.Address] == nil && n.ownerIndex().nodes[d.Address] == nil {
 		return Answer{Way{}.after(result(api.Fails, Missing, "no Service has the address %s", d.Address))}
 	}
 	return n.Ask(client, d.Target)
@@ -318,7 +362,10 @@ func (d dialed) api() api.Dialed {
 		return api.Dialed{URL: d.URL.String()}
 	}
 
-	out := api.Dialed{Node: d.Node, Address: d.Address, Protocol: d.Protocol.NFT(), Port: d.Port, LastPort: d.lastPort}
+	out := api.Dialed{Node: d.Node, Address: d.Address, Via: d.Via, Protocol: d.Protocol.NFT(), Port: d.Port, LastPort: d.lastPort}
+	if d.outside.First.IsValid() {
+		out.Address, out.Outside = netip.Addr{}, api.AddressRange(d.outside)
+	}
 	if d.Pod.Name != "" {
 		out.Pod = d.Pod.String()
 	}

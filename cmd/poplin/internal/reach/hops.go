@@ -79,7 +79,12 @@ func (p packet) atAnyNode(circumstance string, next func(packet) Answer) Answer 
 	if len(cases) == 0 {
 		return p.stop(result(api.Fails, Missing, "the cluster has no node"))
 	}
-	return either(circumstance, cases...)
+
+	out, depends := either(circumstance, cases...), !agree(cases)
+	for i := range out {
+		out[i].dependsOnEntry = depends
+	}
+	return out
 }
 
 // deliver follows a packet from the node that has it to an endpoint.

@@ -21,6 +21,7 @@
 //	words.go     the documents that open a way
 //	affected.go  the clients and targets that a change concerns
 //	compare.go   the connections that end or begin from one revision to the next
+//	egress.go    those of them that lead from pods to outside hosts
 //
 // The verdict is api.Unknown where the result depends on something that only a host knows, such as the name of a link or
 // the subnet that a node will claim. Hosts outside of the cluster are assumed to have a route to whatever they dial.

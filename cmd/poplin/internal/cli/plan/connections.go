@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -35,14 +36,10 @@ func writeConnectionChanges(w io.Writer, list []api.ConnectionChange) {
 
 func clientsText(c api.ConnectionChange) string {
 	nodes := lists.Map(c.Nodes, func(name string) string { return "node " + name })
-	addresses := lists.Map(c.Addresses, func(r api.AddressRange) string {
-		if r.First == r.Last {
-			return r.First.String()
-		}
-		return r.First.String() + "-" + r.Last.String()
-	})
-	return strings.Join(slices.Concat(c.Pods, nodes, addresses), ", ")
+	return strings.Join(slices.Concat(c.Pods, nodes, lists.Map(c.Addresses, rangeText)), ", ")
 }
+
+func rangeText(r api.AddressRange) string { return schema.AddrRange(r).String() }
 
 // dialedText returns a text such as "service shop/db port 5432/tcp".
 func dialedText(d api.Dialed) string {
@@ -56,6 +53,8 @@ func dialedText(d api.Dialed) string {
 		text = "service " + d.Service
 	case d.Node != "":
 		text = "node " + d.Node
+	case d.Outside.First.IsValid():
+		text = "outside hosts in " + rangeText(d.Outside)
 	default:
 		text = d.Address.String()
 	}
@@ -64,5 +63,10 @@ func dialedText(d api.Dialed) string {
 	if d.LastPort > d.Port {
 		ports += fmt.Sprint("-", d.LastPort)
 	}
-	return fmt.Sprintf("%s port %s/%s", text, ports, cmp.Or(d.Protocol, "tcp"))
+
+	text = fmt.Sprintf("%s port %s/%s", text, ports, cmp.Or(d.Protocol, "tcp"))
+	if d.Via != "" {
+		text += " through node " + d.Via
+	}
+	return text
 }
