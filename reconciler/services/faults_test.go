@@ -98,3 +98,19 @@ func TestDrainedPodIsTheLastChoiceOfAHeadlessService(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainedNodeIsTheLastChoiceOfAHeadlessService(t *testing.T) {
+	config := goldentest.Config(t, goldentest.ClusterText+`
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-1}, spec: {addresses: [192.0.2.1], drain: true}}
+--- {apiVersion: v1, kind: Service, metadata: {name: s}, spec: {clusterIP: None, selector: {app: a}}}
+--- {apiVersion: v1, kind: Pod, metadata: {name: p1, labels: {app: a}}, spec: {nodeName: node-1}}`)
+
+	for isReady, want := range map[bool]int{false: 0, true: 1} {
+		v := clusterView("node-1", nil, nil)
+		v.Self.Pods = []record.Pod{{Namespace: "default", Name: "p1", Addresses: goldentest.Addresses("10.244.1.2"), Ready: isReady}}
+
+		if got := NewResolver(config).Resolve(v, nil)[0].Headless; len(got) != want {
+			t.Errorf("ready: %t: got %v, want %d addresses", isReady, got, want)
+		}
+	}
+}

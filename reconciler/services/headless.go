@@ -44,7 +44,8 @@ func (e HeadlessEndpoint) Compare(o HeadlessEndpoint) int {
 
 // headless returns the ready endpoints of a headless service in the families that it uses,
 // sorted and without duplicates. Terminating endpoints are not ready, even if they still
-// serve, unless the service has publishNotReadyAddresses. Those that a deployment drains are the last choice.
+// serve, unless the service has publishNotReadyAddresses. Those of a drained node, and those that a deployment
+// drains, are the last choice.
 func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 	if !s.Headless || s.Type == schema.ExternalName {
 		return nil
@@ -60,7 +61,7 @@ func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 			ready = preferReachable(ready, nil)
 		}
 		if len(ready) == 0 { // clients would cache the answer that there is no address
-			ready = lists.Filter(all, func(c candidate) bool { return c.ready && c.stopping })
+			ready = lists.Filter(all, func(c candidate) bool { return c.ready && (c.stopping || c.pod != nil) })
 		}
 		if len(ready) == 0 {
 			ready = lists.Filter(pausedCandidates(all), func(c candidate) bool { return !c.terminating })
