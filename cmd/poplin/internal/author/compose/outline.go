@@ -145,19 +145,24 @@ func (s *service) networkMode() (mode string) {
 	return mode
 }
 
+// labels returns the labels as KEY=VALUE. Later ones override earlier ones.
+func (s *service) labels() (out []string) {
+	for _, v := range s.values["labels"] {
+		out = append(out, v.Text())
+		for key, value := range v.Fields() {
+			out = append(out, key+"="+value.Text())
+		}
+	}
+	return out
+}
+
 func (o *Outline) addService(c *projectChecker, name string, s *service) {
-	out := Service{Name: name, NetworkMode: s.networkMode(), Ports: lists.Map(s.values["ports"], parsePort)}
+	out := Service{Name: name, NetworkMode: s.networkMode(), Labels: s.labels(), Ports: lists.Map(s.values["ports"], parsePort)}
 	for _, r := range s.values["expose"] {
 		out.Ports = append(out.Ports, Port{Target: parsePort(r).Target})
 	}
 	for _, v := range s.values["networks"] {
 		out.Networks = append(slices.AppendSeq(out.Networks, maps.Keys(v.Fields())), v.Text())
-	}
-	for _, v := range s.values["labels"] {
-		out.Labels = append(out.Labels, v.Text())
-		for key, value := range v.Fields() {
-			out.Labels = append(out.Labels, key+"="+value.Text())
-		}
 	}
 
 	for _, r := range s.paths["volumes"] {

@@ -42,7 +42,7 @@ func readPublished(dir string, p *schema.Project, work *clone.WorkTree) []conseq
 
 		for _, v := range s.values["ports"] {
 			if port, ok := parsePublished(v); ok {
-				port.Service = name
+				port.Service, port.Labels = name, s.labels()
 				found = append(found, port)
 			}
 		}
@@ -69,8 +69,7 @@ func parsePublished(v deployer.Value) (consequence.PublishedPort, bool) {
 	p := consequence.PublishedPort{Entry: parsePort(v).Entry}
 	p.Address, _ = netip.ParseAddr(strings.Trim(likely.address, "[]")) // most entries have none
 
-	target, _, _ := strings.Cut(likely.target, "-")
-	p.Target = portNumber(target)
+	p.Targets = ParsePorts(likely.target).PortRange
 
 	// A variable that stands alone may have the whole entry.
 	isWhole := v.Node.Value != "" && certain.published == "" && strings.Contains(certain.target, "$")

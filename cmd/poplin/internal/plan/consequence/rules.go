@@ -69,9 +69,11 @@ type Published func(*schema.Project) []PublishedPort
 
 // PublishedPort is an entry of ports that other hosts may dial.
 type PublishedPort struct {
-	// Service has the entry. Target is the first port of its container, or 0 if only the host knows that.
+	// Service has the entry. Labels are those of its containers in the compose files, as KEY=VALUE.
 	Service string
-	Target  uint16
+	Labels  []string
+	// Targets are the ports of the container. The range is zero if only the host knows them.
+	Targets schema.PortRange
 	// Ports are those of the host. The range is zero if Docker chooses the port, or if only the host knows its variable.
 	Ports schema.Ports
 	// Address is not valid if the entry names none.

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // The labels that compose gives its containers.
@@ -21,13 +23,14 @@ func isOf(p *schema.Project, container *schema.Pod) bool {
 }
 
 // addProjects adds a stand-in for each service that a Project makes a pod, unless a selector has led to one. If the
-// service publishes ports, it also gets a pod with these ports on each node of the Project. published may be nil.
-func addProjects(c *schema.Config, published consequence.Published) {
-	c.PodsByNode = nil
+// service publishes ports, it also gets a pod with these ports and its labels on each node of the Project. published may be nil.
+// It returns an entry of ports for each such pod whose container port only the hosts know.
+func addProjects(c *schema.Config, published consequence.Published) (unknownPorts map[schema.Name]string) {
+	c.PodsByNode, unknownPorts = nil, map[schema.Name]string{}
 	for _, p := range c.Projects {
-		var ports []consequence.PublishedPort
+		var all []consequence.PublishedPort
 		if published != nil && len(p.Pods) > 0 {
-			ports = published(p)
+			all = published(p)
 		}
 
 		for _, service := range p.Pods {
@@ -41,29 +44,48 @@ func addProjects(c *schema.Config, published consequence.Published) {
 				c.Pods = append(c.Pods, &schema.Pod{Meta: schema.Meta{Name: name, Labels: labels}})
 			}
 
+			ports := lists.Filter(all, func(port consequence.PublishedPort) bool { return port.Service == service })
+			if len(ports) == 0 {
+				continue
+			}
+
+			meta := schema.Meta{Name: name, Labels: withLabels(labels, ports[0].Labels), Place: p.Meta.Place}
+			unknown := lists.First(ports, func(port consequence.PublishedPort) bool { return port.Targets.First == 0 })
 			for _, node := range p.Nodes {
-				name.Name = fmt.Sprintf("{%s of %s on %s}", service, p.NameOnHost(), node)
-				pod := &schema.Pod{Meta: schema.Meta{Name: name, Labels: labels, Place: p.Meta.Place}, Engine: schema.Docker, NodeName: node}
-				if pod.HostPorts = hostPorts(ports, service); len(pod.HostPorts) > 0 {
-					c.Pods = append(c.Pods, pod)
-				}
+				meta.Name.Name = fmt.Sprintf("{%s of %s on %s}", service, p.NameOnHost(), node)
+				c.Pods = append(c.Pods, &schema.Pod{Meta: meta, Engine: schema.Docker, NodeName: node, HostPorts: hostPorts(ports)})
+				unknownPorts[meta.Name] = unknown.Entry
 			}
 		}
 	}
+	return unknownPorts
 }
 
-// hostPorts returns the ports that a service publishes. Of a range, the first one stands for all. A port that Docker
-// chooses gets a number that no document is likely to name.
-func hostPorts(published []consequence.PublishedPort, service string) (out []schema.HostPort) {
-	const chosenByDocker = 49153
+// withLabels returns the labels that compose sets, together with those of its files.
+func withLabels(own map[string]string, pairs []string) map[string]string {
+	out := map[string]string{}
+	for _, pair := range pairs {
+		if key, value, _ := strings.Cut(pair, "="); key != "" {
+			out[key] = value
+		}
+	}
+
+	maps.Copy(out, own)
+	return out
+}
+
+// hostPorts returns a port of the host for each published port of a container. One that Docker chooses gets a number
+// that no document is likely to name.
+func hostPorts(published []consequence.PublishedPort) (out []schema.HostPort) {
+	const firstChosen, chosenPorts = 49153, 16000
 
 	for _, p := range published {
-		if p.Service == service && p.Target != 0 {
-			port := schema.HostPort{Address: p.Address, Port: p.Ports.First, ContainerPort: p.Target, Protocol: p.Ports.Protocol}
-			if port.Port == 0 {
-				port.Port = chosenByDocker + uint16(len(out))
+		for target := int(p.Targets.First); target > 0 && target <= int(p.Targets.Last); target++ {
+			number := firstChosen + len(out)%chosenPorts
+			if p.Ports.First != 0 {
+				number = min(int(p.Ports.First)+target-int(p.Targets.First), int(p.Ports.Last))
 			}
-			out = append(out, port)
+			out = append(out, schema.HostPort{Address: p.Address, Port: uint16(number), ContainerPort: uint16(target), Protocol: p.Ports.Protocol})
 		}
 	}
 	return out

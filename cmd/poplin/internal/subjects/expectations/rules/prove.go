@@ -25,6 +25,8 @@ type world struct {
 	pods map[schema.Name]*schema.Pod
 	// hostPods has the pods in the host's network, by node.
 	hostPods map[string][]*schema.Pod
+	// unknownPorts has an entry of ports for each container that publishes a port which only the hosts know.
+	unknownPorts map[schema.Name]string
 	// everybody is the result of clientsFor without ranges, or nil.
 	everybody []reach.Client
 	// followed counts the ways of all proofs.
@@ -47,14 +49,15 @@ func (w *world) ask(c reach.Client, t reach.Target) reach.Answer {
 
 // newWorld returns the world of a revision. published may be nil.
 func newWorld(c *schema.Config, published consequence.Published) *world {
+	var unknownPorts map[schema.Name]string
 	if len(c.Cluster.RuntimePods) > 0 {
 		_, c = access.WithContainers(c, c)
-		addProjects(c, published)
+		unknownPorts = addProjects(c, published)
 	}
 
 	w := &world{
 		config: c, network: reach.Assume(c, firewallrules.FilterOf), rules: policy.NewRules(c),
-		pods: map[schema.Name]*schema.Pod{}, hostPods: map[string][]*schema.Pod{},
+		pods: map[schema.Name]*schema.Pod{}, hostPods: map[string][]*schema.Pod{}, unknownPorts: unknownPorts,
 	}
 	for _, p := range c.Pods {
 		w.pods[p.Meta.Name] = p

@@ -75,7 +75,7 @@ func TestPublishedPort(t *testing.T) {
 
 	errors := Prove(c, func(*schema.Project) []consequence.PublishedPort {
 		ports := schema.Ports{Protocol: schema.TCP, PortRange: schema.PortRange{First: 15432, Last: 15432}}
-		return []consequence.PublishedPort{{Service: "db", Target: 5432, Ports: ports}}
+		return []consequence.PublishedPort{{Service: "db", Targets: schema.PortRange{First: 5432, Last: 5432}, Ports: ports}}
 	})
 	if len(errors) != 1 || !strings.Contains(errors[0].Message, "by its host port node-1:15432") {
 		t.Errorf("with one: %v", errors)

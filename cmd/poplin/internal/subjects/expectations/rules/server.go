@@ -67,6 +67,12 @@ func (w *world) findDestination(e *schema.Expectation) (d destination, err error
 	if len(d.servers) == 0 {
 		return d, errors.New("it leads to no server that the documents know")
 	}
+
+	for _, s := range d.servers {
+		if entry := w.unknownPorts[s.Pod]; entry != "" && (e.Only || len(e.Deny) > 0) {
+			return d, fmt.Errorf("%s may publish that port by the entry %s, whose variable only hosts know; give it a default", s.Pod, entry)
+		}
+	}
 	return d, cmp.Or(lists.Map(d.servers, w.checkServer)...)
 }
 
