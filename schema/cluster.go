@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -172,15 +173,14 @@ type Metrics struct {
 // GuardsUplinks reports whether all uplinks are guarded, which is the default.
 func (c *Cluster) GuardsUplinks() bool { return c.GuardedLinks != GuardUnderlay }
 
-// ResolvesFor reports whether the resolv.conf of a pod names the cluster's DNS server.
+// ResolvesFor reports whether the resolv.conf of a pod names the cluster's DNS server. It must be the first one, because a
+// resolver asks no further server about a name that the first one denies.
 func (c *Cluster) ResolvesFor(p *Pod) bool {
-	isOwn := func(a netip.Addr) bool { return slices.Contains(c.DNS.Addresses, a) }
-
 	switch {
 	case !c.DNS.Enabled:
 		return false
 	case p.DNSPolicy == DNSDefault || p.DNSPolicy == DNSNone:
-		return slices.ContainsFunc(p.DNSConfig.Nameservers, isOwn)
+		return slices.Contains(c.DNS.Addresses, cmp.Or(p.DNSConfig.Nameservers...))
 	}
 	return !p.HostNetwork || p.DNSPolicy == DNSClusterFirstWithHostNet
 }

@@ -42,12 +42,17 @@ func (c *reachedCheck) checkPlan(name string, plan api.Plan, before *labRevision
 		routers := lists.AppendNew(nil, before.routerOf(k.to), c.current.routerOf(k.to))
 		entries := lists.Filter(plan.Connections, func(e api.ConnectionChange) bool { return listsConnection(e, k, routers) })
 
-		if trend != 0 && !slices.ContainsFunc(entries, func(e api.ConnectionChange) bool { return e.Ends == (trend < 0) }) {
+		// From or to an unknown verdict, a connection may change in either direction.
+		isInDoubt := func(e api.ConnectionChange) bool { return e.Before == api.Unknown || e.After == api.Unknown }
+		isListed := func(e api.ConnectionChange) bool { return e.Ends == (trend < 0) || isInDoubt(e) }
+		if trend != 0 && !slices.ContainsFunc(entries, isListed) {
 			c.disagree(name+": missed", "%s: %s → %s\nbefore: %s\nafter: %s", k, was, is, answerIn(before, k), answerIn(c.current, k))
 		}
 
 		switch {
 		case trend >= 0 || isHarmful:
+		case slices.ContainsFunc(entries, func(e api.ConnectionChange) bool { return isInDoubt(e) || e.To.Via != "" }):
+			c.counts[name+": ended and listed as possible, without a harmful consequence"]++
 		case isIncidental(before, k):
 			c.counts[name+": ended incidentally, without a harmful consequence"]++
 		default:

@@ -1,6 +1,10 @@
 package api
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"github.com/poplin-net/poplin/schema"
+)
 
 // Verdict says whether a client gets through to a server.
 type Verdict string
@@ -62,13 +66,23 @@ type AddressRange struct {
 	Last  netip.Addr `json:"last"`
 }
 
+// String formats the range as a prefix if it is one.
+func (r AddressRange) String() string {
+	for bits := range r.First.BitLen() {
+		if p := netip.PrefixFrom(r.First, bits); schema.RangeOf(p) == schema.AddrRange(r) {
+			return p.String()
+		}
+	}
+	return schema.AddrRange(r).String()
+}
+
 // Dialed is what a client connects to. One of Pod, Service, Node, Address, Outside and URL is set.
 type Dialed struct {
 	Pod     string `json:"pod,omitempty"`     // NAMESPACE/NAME, at its own address
 	Service string `json:"service,omitempty"` // NAMESPACE/NAME, at its cluster IP
 	// Node stands for a node port, a host port or a program of the host, at the node's address.
 	Node string `json:"node,omitempty"`
-	// Address is that of a load balancer, or an external IP.
+	// Address is that of a load balancer or of the cluster's DNS, or an external IP.
 	Address netip.Addr `json:"address,omitzero"`
 	// Outside stands for those hosts of a range that are outside of the cluster. Its clients are pods.
 	Outside AddressRange `json:"outside,omitzero"`

@@ -94,7 +94,8 @@ func addLines(p *api.Plan, severity api.Severity, lines []*connectionLine) {
 }
 
 // textOf judges a difference. An end is harmful unless it is in doubt. So is a way of the internet around a rule. A new
-// public port is what its document asks for, so it is only a warning.
+// public port is what its document asks for, so it is only a warning. A difference at one entry node is in doubt, because
+// nobody may send through that node. An end is also harmful if only endpoints with doubtful probes remain.
 func textOf(d reach.Difference) connectionText {
 	if d.Exposes {
 		d.Pods, d.Nodes = nil, nil // they had other ways
@@ -105,7 +106,8 @@ func textOf(d reach.Difference) connectionText {
 		t.because = "; until now, "
 	}
 
-	isCertain := d.Before != api.Unknown && d.After != api.Unknown
+	isCertain := d.Before != api.Unknown && d.After != api.Unknown && (d.To.Via == "" || d.Bypasses)
+	isCertain = isCertain || d.Before == api.Passes && d.Cause == reach.DoubtfulProbe && d.To.Via == ""
 	switch {
 	case !isCertain && len(d.Pods)+len(d.Addresses) == 0:
 		t.severity = api.Info
@@ -158,21 +160,11 @@ func clientsText(c api.ConnectionChange) string {
 	if slices.ContainsFunc(c.Addresses, isPublic) {
 		parts = append(parts, "the internet")
 	} else if len(c.Addresses) > 0 {
-		parts = append(parts, record.JoinNames(lists.Map(c.Addresses, rangeText)))
+		parts = append(parts, record.JoinNames(lists.Map(c.Addresses, api.AddressRange.String)))
 	}
 
 	slices.Reverse(parts) // the widest clients first
 	return strings.Join(parts, " and ")
-}
-
-// rangeText formats a range as a prefix if it is one.
-func rangeText(r api.AddressRange) string {
-	for bits := range r.First.BitLen() {
-		if p := netip.PrefixFrom(r.First, bits); schema.RangeOf(p) == schema.AddrRange(r) {
-			return p.String()
-		}
-	}
-	return schema.AddrRange(r).String()
 }
 
 func targetText(d reach.Difference) string {
@@ -183,7 +175,7 @@ func targetText(d reach.Difference) string {
 
 	switch {
 	case d.To.Outside.First.IsValid():
-		return fmt.Sprintf("port %s/%s of %s", ports, d.To.Protocol, rangeText(d.To.Outside))
+		return fmt.Sprintf("port %s/%s of %s", ports, d.To.Protocol, d.To.Outside)
 	case d.To.LastPort > 0:
 		return fmt.Sprintf("%s:%s/%s", d.To.Node, ports, d.To.Protocol)
 	}

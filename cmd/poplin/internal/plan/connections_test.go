@@ -36,7 +36,7 @@ func TestConnections(t *testing.T) {
 			for _, c := range p.Connections {
 				to := strings.TrimSpace(strings.Join([]string{c.To.Pod, c.To.Service, c.To.Node, c.To.URL}, " "))
 				if c.To.Outside.First.IsValid() {
-					to = "outside " + rangeText(c.To.Outside)
+					to = "outside " + c.To.Outside.String()
 				}
 				if c.To.Via != "" {
 					to = "via " + c.To.Via + " " + to

@@ -130,6 +130,8 @@ type dialed struct {
 	Target
 	// isProgram says that the target is a port of a program of the host.
 	isProgram bool
+	// isResolver says that the target is the cluster's DNS.
+	isResolver bool
 	// outside is the range of outside hosts for which Address stands, if any. lastPort is set if Port stands for a range.
 	outside  schema.AddrRange
 	lastPort uint16
@@ -175,6 +177,18 @@ func (a affected) dialedIn(n, other *Network, isComplete bool) (out []dialed) {
 		u := n.ExampleURL(r)
 		isSame := !a.routes || reflect.DeepEqual(withoutPlace(r), withoutPlace(other.RouteOf(u)))
 		add(!isSame || a.proxies || a.services[r.Backend.Service], entrance{target: Target{URL: u}})
+	}
+	return out
+}
+
+// resolverPorts returns the ports of the cluster's DNS. Only the policies of its clients matter there.
+func (n *Network) resolverPorts() (out []dialed) {
+	if dns := n.config.Cluster.DNS; dns.Enabled {
+		for _, a := range dns.Addresses {
+			for _, protocol := range []schema.Protocol{schema.UDP, schema.TCP} {
+				out = append(out, dialed{Target: Target{Address: a, Protocol: protocol, Port: dnsPort}, isResolver: true})
+			}
+		}
 	}
 	return out
 }

@@ -83,7 +83,7 @@ func (t Target) String() string {
 		name += " at an address in nodePortAddresses"
 	}
 	if t.Via != "" {
-		name += " on " + t.Via
+		name += " through " + t.Via
 	}
 	if t.URL.Path != "" {
 		return t.URL.String() + " at " + name
@@ -166,8 +166,10 @@ type Way struct {
 	// obstacle is the check that has set Verdict, and passed has those that name a rule which allows the connection.
 	obstacle check
 	passed   []check
-	// dependsOnEntry says that the verdict depends on the node that gets an outside client's packets.
-	dependsOnEntry bool
+	// entry is the node that gets the packets of an outside client on this way. It is set only if other nodes give other verdicts.
+	entry string
+	// mayBeUnready says that the endpoint has a doubtful probe, so that it may get no connection.
+	mayBeUnready bool
 	// seen is the client as the server sees it.
 	seen sender
 }
@@ -201,6 +203,8 @@ func (c check) withRemedy(remedy string) check {
 
 // after returns the way with one more check. The first failure stays, and so does the first doubt unless a failure follows.
 func (w Way) after(c check) Way {
+	w.mayBeUnready = w.mayBeUnready || c.cause == DoubtfulProbe
+
 	switch {
 	case w.Verdict == api.Fails:
 	case c.verdict == api.Fails, c.verdict == api.Unknown && w.Verdict == api.Passes:
@@ -236,12 +240,13 @@ func (w Way) Allowance() string {
 type Answer []Way
 
 // Verdict sums the ways up. An endpoint with a doubtful probe gets connections only if it works, so it counts as working
-// beside one that does.
+// beside one that does. If a rule stops the way to such an endpoint, it is not known whether any connection fails there.
 func (a Answer) Verdict() api.Verdict {
-	var passes, fails, unknown, doubtful bool
+	var passes, fails, mayFail, unknown, doubtful bool
 	for _, w := range a {
 		passes = passes || w.Verdict == api.Passes
-		fails = fails || w.Verdict == api.Fails
+		fails = fails || w.Verdict == api.Fails && !w.mayBeUnready
+		mayFail = mayFail || w.Verdict == api.Fails && w.mayBeUnready
 		doubtful = doubtful || w.Cause == DoubtfulProbe
 		unknown = unknown || w.Verdict == api.Unknown && w.Cause != DoubtfulProbe
 	}
@@ -249,16 +254,12 @@ func (a Answer) Verdict() api.Verdict {
 	switch {
 	case passes && fails:
 		return api.Partly
-	case unknown, doubtful && !passes:
+	case unknown, doubtful && !passes, mayFail && passes:
 		return api.Unknown
 	case passes:
 		return api.Passes
 	}
 	return api.Fails
-}
-
-func (a Answer) dependsOnEntry() bool {
-	return slices.ContainsFunc(a, func(w Way) bool { return w.dependsOnEntry })
 }
 
 // Worst returns the first way that fails, or else the first one in doubt, or else the first one.

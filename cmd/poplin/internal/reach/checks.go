@@ -125,7 +125,7 @@ const roughRemedy = "to make that known, give Nodes their addresses, pin their s
 	"or give the pod the annotation poplin/ip"
 
 // checkOwnPorts applies the guards of the ports on which nodes talk to each other. Pods reach neither gossip nor a tunnel
-// without keys, and outside hosts do not reach such a tunnel.
+// without keys, and outside hosts do not reach such a tunnel. The guards do not apply to a Service that leads there.
 func (p packet) checkOwnPorts(number uint16) check {
 	c := p.config.Cluster
 	isGossip := number == c.Gossip.Port && (p.protocol == schema.TCP || p.protocol == schema.UDP)
@@ -133,7 +133,7 @@ func (p packet) checkOwnPorts(number uint16) check {
 	isTunnel := number == c.Overlay.Port && p.protocol == schema.UDP && hasNoKeys
 
 	isPod := p.from.pod != nil || p.from.replaces
-	if (isGossip || isTunnel) && isPod || isTunnel && p.from.node == nil {
+	if p.translations == 0 && ((isGossip || isTunnel) && isPod || isTunnel && p.from.node == nil) {
 		return result(api.Fails, Guard, "port %d of nodes is for nodes only", number)
 	}
 	return pass

@@ -125,6 +125,10 @@ func (n *Network) Candidates(t Target) (names []schema.Name, isAll bool) {
 		return nil, true
 	}
 
+	if s := lists.Search(n.config.Services, t.Service); s != nil && s.Type == schema.ExternalName {
+		return nil, true
+	}
+
 	servers, _ := n.Servers(t)
 	for _, s := range servers {
 		server := n.pods[s.Pod]

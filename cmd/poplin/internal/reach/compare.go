@@ -9,7 +9,7 @@ import (
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// maxQuestions limits a comparison to about two seconds.
+// maxQuestions limits the time of a comparison to some seconds.
 const maxQuestions = 400_000
 
 // Difference says that some clients get another verdict at a target.
@@ -37,6 +37,7 @@ func Compare(before, after *Network) (_ []Difference, isComplete bool) {
 	if c.isAll || c.hosts || hasClients {
 		all = append(all, c.hostPorts(before, after)...)
 	}
+	all = slices.Concat(all, before.resolverPorts(), after.resolverPorts())
 
 	var targets []dialed
 	index := map[Target]int{}
@@ -104,7 +105,7 @@ func (c *comparison) findClients() {
 // podsFor returns the pods whose verdict at a target may differ.
 func (c *comparison) podsFor(d dialed) []schema.Name {
 	pods := c.changedPods
-	if d.isAffected {
+	if d.isAffected || d.isResolver && c.isAll {
 		pods = c.pods
 	}
 	if len(pods) == 0 {
@@ -177,11 +178,11 @@ func (c *comparison) compare(d dialed) {
 	}
 }
 
-// askOutsider returns the differences for an outside client. If its verdict depends on the node that gets its packets,
-// each node is asked by itself. Otherwise a pod could move away from that node, and both verdicts would be unknown.
+// askOutsider returns the differences for an outside client. Its verdict is unknown if it depends on the node that gets
+// the packets. That can be so in both revisions although a pod has left that node, so each node is then asked by itself.
 func (c *comparison) askOutsider(client Client, d dialed) (out []finding) {
 	overall, differs := c.ask(client, d)
-	if overall.dependsOnEntry {
+	if overall.variesByEntry && d.URL.Path == "" {
 		for _, d.Via = range c.nodes {
 			if found, differs := c.ask(client, d); differs {
 				out = append(out, found)
@@ -215,8 +216,8 @@ type finding struct {
 	Difference
 	example Way
 	exposed exposure
-	// dependsOnEntry says that the node which gets the client's packets matters in one of the revisions.
-	dependsOnEntry bool
+	// variesByEntry says that the node which gets the client's packets matters, and in each revision in another way.
+	variesByEntry bool
 }
 
 func (f finding) reason() string {
@@ -253,12 +254,19 @@ func (a Answer) rank() int {
 		return partly
 	case verdict == api.Passes:
 		return passes
-	case has(api.Fails):
-		return doubtWithFailures
 	case has(api.Passes):
 		return doubtWithPasses
+	case has(api.Fails):
+		return doubtWithFailures
 	}
 	return doubt
+}
+
+func variesByEntry(was, is Answer) bool {
+	hasEntry := func(w Way) bool { return w.entry != "" }
+	isSame := func(a, b Way) bool { return a.entry == b.entry && a.Verdict == b.Verdict && a.Cause == b.Cause }
+
+	return (slices.ContainsFunc(was, hasEntry) || slices.ContainsFunc(is, hasEntry)) && !slices.EqualFunc(was, is, isSame)
 }
 
 // ask compares the answers for one client.
@@ -268,7 +276,7 @@ func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
 
 	f := finding{Difference: Difference{Target: d.Target}}
 	f.Before, f.After = was.Verdict(), is.Verdict()
-	f.dependsOnEntry = was.dependsOnEntry() || is.dependsOnEntry()
+	f.variesByEntry = variesByEntry(was, is)
 	if was.rank() == is.rank() {
 		return f, false
 	}
@@ -310,51 +318,11 @@ func (n *Network) askDialed(client Client, d dialed) Answer {
 		}
 	}
 
-	isFrontend := d.Address.IsValid() && !d.outside.First.IsValid()
+	isFrontend := d.Address.IsValid() && !d.outside.First.IsValid() && !d.isResolver
 	if isFrontend && n.ownerIndex().services[d.Address] == nil && n.ownerIndex().nodes[d.Address] == nil {
 		return Answer{Way{}.after(result(api.Fails, Missing, "no Service has the address %s", d.Address))}
 	}
 	return n.Ask(client, d.Target)
-}
-
-// exposure says what has kept the internet from a server. It is zero if nothing has.
-type exposure struct {
-	reason        string
-	wasRestricted bool
-}
-
-// exposureOf finds out what a new public port changes for a pod that the former revision had.
-func (c *comparison) exposureOf(s Server) exposure {
-	server := c.before.pods[s.Pod]
-	if known, isKnown := c.exposures[s]; isKnown || server == nil || c.before.config.Cluster.Ingress.ClassOf(server.Pod) != nil {
-		return known
-	}
-
-	out := exposure{reason: s.String() + " had no port or route for outside clients"}
-	for _, t := range c.before.WaysTo(s, "") {
-		isURL := t.URL.Path != ""
-		if t.Family == schema.IPv6 || t.Address.Is6() || t.IsInner || t.Node == "" && !t.Address.IsValid() {
-			continue
-		}
-
-		answer := c.before.Ask(Client{Address: stranger}, t)
-		worst, route := answer.Worst(), c.before.RouteOf(t.URL)
-
-		switch isOpen := answer.Verdict() != api.Fails; {
-		case isOpen && !isURL:
-			c.exposures[s] = exposure{}
-			return exposure{}
-		case out.wasRestricted:
-		case isOpen:
-			out = exposure{}
-		case worst.Cause == SourceRanges, isURL && worst.Cause == Route && route != nil && route.IsRestricted():
-			out.reason, _ = worst.Reason()
-			out.wasRestricted = true
-		}
-	}
-
-	c.exposures[s] = out
-	return out
 }
 
 func (d dialed) api() api.Dialed {

@@ -15,6 +15,12 @@ import (
 // blocksPerQuestion is about the number of ipBlocks that can be tried in the time of one question.
 const blocksPerQuestion = 100
 
+// undialable has the ranges in which no outside server is. Unlike unusable, it leaves out the prefix of NAT64.
+var undialable = lists.Map([]string{"0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3", "::/10", "ff00::/8"}, netip.MustParsePrefix)
+
+// exampleHost6 is an IPv6 address that is reserved for examples.
+var exampleHost6 = netip.MustParseAddr("2001:db8::1")
+
 // egressGroup has pods that the same egress policies select, in each of two revisions. They reach the same outside hosts.
 type egressGroup struct {
 	pods          []schema.Name
@@ -90,7 +96,7 @@ func (n *Network) enforcedEgress(name schema.Name) []*schema.NetworkPolicy {
 func (c *comparison) reservedRanges() (out []schema.AddrRange) {
 	for _, n := range []*Network{c.before, c.after} {
 		cluster := n.config.Cluster
-		prefixes := slices.Concat(unusable, n.innerRanges(), n.nodeAddresses())
+		prefixes := slices.Concat(undialable, n.innerRanges(), n.nodeAddresses())
 		for _, s := range n.config.Services {
 			for _, a := range slices.Concat(s.LoadBalancerIPs, s.ExternalIPs) {
 				prefixes = append(prefixes, exactly(a)...)
@@ -109,7 +115,7 @@ func (c *comparison) reservedRanges() (out []schema.AddrRange) {
 
 // outsideHostIn returns an address of a piece that is not reserved, or the zero value if there is none.
 func outsideHostIn(piece schema.AddrRange, reserved []schema.AddrRange) netip.Addr {
-	for _, a := range [...]netip.Addr{Sample(piece), piece.First} {
+	for _, a := range [...]netip.Addr{exampleHost6, Sample(piece), piece.First} {
 		for _, r := range reserved {
 			if r.Contains(a) {
 				a = r.Last.Next()
@@ -123,7 +129,8 @@ func outsideHostIn(piece schema.AddrRange, reserved []schema.AddrRange) netip.Ad
 	return netip.Addr{}
 }
 
-// compareOutside records the ports that a group gains or loses at a piece, for which host stands. It returns their number of ranges.
+// compareOutside records the ports that a group gains or loses at a piece. host is an address of the piece.
+// It returns the number of port ranges that have changed.
 func (c *comparison) compareOutside(g *egressGroup, piece schema.AddrRange, host netip.Addr) int {
 	was, is := c.before.portsAt(g.pods[0], host), c.after.portsAt(g.pods[0], host)
 	changed := lists.Filter(slices.Concat(was.Without(is), is.Without(was)), func(r policy.PortRange) bool {

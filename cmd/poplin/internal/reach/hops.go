@@ -17,7 +17,7 @@ func (p packet) send(e endpoint) Answer {
 	switch {
 	case len(e.address) == 0 || len(p.from.address) == 0:
 		return p.stop(result(api.Fails, Missing, "pods have no %s addresses", p.family))
-	case p.at == nil && e.host == nil && e.isInPodRanges(): // no guard stops a client that routes to an address of the host itself
+	case p.at == nil && e.host == nil && e.isInPodRanges(): // the guard of the pod ranges leaves out the host's own addresses
 		p.Server = p.serverOf(e)
 		return p.enter(func(p packet) Answer { return p.meets(p.checkRouted(e)).deliver(e) })
 	case e.host != nil && (p.at == nil || p.at == e.host):
@@ -80,11 +80,14 @@ func (p packet) atAnyNode(circumstance string, next func(packet) Answer) Answer 
 		return p.stop(result(api.Fails, Missing, "the cluster has no node"))
 	}
 
-	out, depends := either(circumstance, cases...), !agree(cases)
-	for i := range out {
-		out[i].dependsOnEntry = depends
+	if !agree(cases) {
+		for i, ways := range cases {
+			for j := range ways {
+				ways[j].entry = hosts[i].name
+			}
+		}
 	}
-	return out
+	return either(circumstance, cases...)
 }
 
 // deliver follows a packet from the node that has it to an endpoint.
@@ -138,9 +141,14 @@ func (p packet) leave(e endpoint) packet {
 	underlay := underlayAddress(host, p.family)
 	from := sender{node: host, isInner: true, replaces: !isOwn || p.from.pod != nil, address: tunnel}
 
+	// A host sends to the service range from the gateway of its pods, which is masqueraded like them.
+	isFromGateway := isOwn && p.from.pod == nil && p.translations > 0 && (!p.keepsSource || p.from.isInner)
+
 	switch overlay := p.config.Cluster.Overlay; {
-	case isOwn && p.from.pod != nil && (e.isInPodRanges() || !p.masquerades(p.from.pod, e)):
+	case isOwn && p.from.pod != nil && (e.isInPodRanges() || !p.masquerades(p.from.address, p.from.pod.Subnet, e)):
 		return p
+	case isFromGateway && !e.isInPodRanges() && !p.masquerades(gateway, "", e):
+		from.address = gateway
 	case !e.isInPodRanges():
 		from.isInner, from.address = false, underlay
 	case !isOwn:
@@ -158,12 +166,13 @@ func (p packet) leave(e endpoint) packet {
 	return p
 }
 
-// masquerades reports whether a pod has the address of its node at an endpoint outside of the pod ranges.
-func (p packet) masquerades(client *pod, e endpoint) bool {
+// masquerades reports whether a source in the pod ranges has the address of its node at an endpoint outside of them.
+// subnet names the Subnet of the source, if that is known.
+func (p packet) masquerades(source address, subnet string, e endpoint) bool {
 	settings := p.config.Cluster.Masquerade
 	isOn := settings.Enabled
 	for _, s := range p.config.Subnets {
-		if s.Meta.Name.Name == client.Subnet || p.isIn(p.from.address, s.CIDRs) == api.Passes {
+		if s.Meta.Name.Name == subnet || p.isIn(source, s.CIDRs) == api.Passes {
 			isOn = s.Masquerade
 		}
 	}
@@ -196,10 +205,10 @@ func (p packet) arrive(e endpoint) Answer {
 	return p.reachHost(e)
 }
 
-// checkReplies stops a pod that keeps its address at the underlay address of another node. The replies take the tunnel,
+// checkReplies stops a source in the pod ranges at the underlay address of another node. The replies take the tunnel,
 // which admits only senders in the pod ranges.
 func (p packet) checkReplies(e endpoint) check {
-	if p.from.pod == nil || e.isInner || p.strangerInTunnel() == api.Passes {
+	if p.from.pod == nil && !p.from.isInner || e.isInner || p.strangerInTunnel() == api.Passes {
 		return pass
 	}
 

@@ -22,6 +22,7 @@
 //	affected.go  the clients and targets that a change concerns
 //	compare.go   the connections that end or begin from one revision to the next
 //	egress.go    those of them that lead from pods to outside hosts
+//	exposure.go  what has kept the internet from a server that gets a public port
 //
 // The verdict is api.Unknown where the result depends on something that only a host knows, such as the name of a link or
 // the subnet that a node will claim. Hosts outside of the cluster are assumed to have a route to whatever they dial.

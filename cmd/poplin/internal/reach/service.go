@@ -300,10 +300,13 @@ func (p packet) keepsLocal(f frontend) bool {
 func (p packet) choose(f frontend) ([]services.Target, check) {
 	s := f.service
 	all := p.endpointsOf(s, f.port, p.family, p.at)
+	isCertain := func(t services.Target) bool { return p.checkProbes(s, p.endpointOf(t)).verdict == api.Passes }
 
 	switch {
 	case len(all.Preferred) == 0:
 		return nil, noEndpoints(s)
+	case !p.keepsLocal(f) && s.TrafficDistribution != "" && !slices.ContainsFunc(all.Preferred, isCertain): // the others may have to serve
+		return p.endpointsOf(s, f.port, p.family, nil).Preferred, pass
 	case !p.keepsLocal(f):
 		return all.Preferred, pass
 	case len(all.Local) > 0:

@@ -9,7 +9,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -21,14 +20,17 @@ func writeConnectionChanges(w io.Writer, list []api.ConnectionChange) {
 
 	fmt.Fprintln(w, "Connections that end (-) or begin (+):")
 	for _, c := range list {
-		sign := "+"
+		sign, when, remark := "+", "until now, ", ""
 		if c.Ends {
-			sign = "-"
+			sign, when = "-", ""
+		}
+		if c.Incidental {
+			remark = " (incidental)"
 		}
 
-		display.Printf(w, "%s %s, from %s: %s → %s\n", sign, dialedText(c.To), clientsText(c), c.Before, c.After)
+		display.Printf(w, "%s %s, from %s: %s → %s%s\n", sign, dialedText(c.To), clientsText(c), c.Before, c.After, remark)
 		if c.Reason != "" {
-			display.Printf(w, "    %s\n", c.Reason)
+			display.Printf(w, "    %s%s\n", when, c.Reason)
 		}
 	}
 	fmt.Fprintln(w)
@@ -36,10 +38,8 @@ func writeConnectionChanges(w io.Writer, list []api.ConnectionChange) {
 
 func clientsText(c api.ConnectionChange) string {
 	nodes := lists.Map(c.Nodes, func(name string) string { return "node " + name })
-	return strings.Join(slices.Concat(c.Pods, nodes, lists.Map(c.Addresses, rangeText)), ", ")
+	return strings.Join(slices.Concat(c.Pods, nodes, lists.Map(c.Addresses, api.AddressRange.String)), ", ")
 }
-
-func rangeText(r api.AddressRange) string { return schema.AddrRange(r).String() }
 
 // dialedText returns a text such as "service shop/db port 5432/tcp".
 func dialedText(d api.Dialed) string {
@@ -54,7 +54,7 @@ func dialedText(d api.Dialed) string {
 	case d.Node != "":
 		text = "node " + d.Node
 	case d.Outside.First.IsValid():
-		text = "outside hosts in " + rangeText(d.Outside)
+		text = "outside hosts in " + d.Outside.String()
 	default:
 		text = d.Address.String()
 	}

@@ -131,7 +131,7 @@ func (p *proof) mayDial(c reach.Client, w way) bool {
 		return c.Address.Is4() == w.Address.Is4()
 	case c.Address.IsValid():
 		return w.Family == schema.FamilyOf(c.Address)
-	case w.Via != "" && (w.IsInner || p.network.IsAnnounced(w.Address)), w.Family != 0 && !slices.Contains(p.network.Families(), w.Family):
+	case w.Via != "" && p.network.IsAnnounced(w.Address), w.Family != 0 && !slices.Contains(p.network.Families(), w.Family):
 		return false
 	case pod != nil && p.expectation.To.URL != nil && p.isProxy(pod):
 		return false // the proxies serve the URL

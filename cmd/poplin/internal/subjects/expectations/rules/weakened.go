@@ -85,7 +85,8 @@ func lostStatements(was *schema.Expectation, successors []*schema.Expectation) (
 
 	for _, old := range was.Deny {
 		keeps := func(e *schema.Expectation) bool {
-			return (includes(e, e.Deny, was, old) || e.Only && !includes(e, e.Allow, was, old)) && len(gaps(old, e, e.Allow, was.Allow)) == 0
+			mayAdmit := includes(e, e.Allow, was, old) || slices.ContainsFunc(e.Allow, func(c schema.Clients) bool { return mayCover(c, old) })
+			return (includes(e, e.Deny, was, old) || e.Only && !mayAdmit) && len(gaps(old, e, e.Allow, was.Allow)) == 0
 		}
 		if !slices.ContainsFunc(successors, keeps) {
 			lost = append(lost, "it no longer keeps all of "+old.Text+" out")
@@ -123,6 +124,24 @@ func includes(owner *schema.Expectation, list []schema.Clients, other *schema.Ex
 		}
 		return isSameNamespace && wide.Name != "" && wide.Name == c.Name
 	})
+}
+
+// mayCover reports whether an entry may stand for clients of another, and is not the narrower one. The labels of a pod may
+// match two selectors unless these give one key different values.
+func mayCover(c, other schema.Clients) bool {
+	if mayOverlap(other, c) {
+		return false
+	}
+	if c.Labels == nil || other.Labels == nil {
+		return mayOverlap(c, other)
+	}
+
+	for key, value := range c.Labels {
+		if wanted, isSet := other.Labels[key]; isSet && wanted != value {
+			return false
+		}
+	}
+	return true
 }
 
 // mayOverlap reports whether an entry may stand for some of the clients of a wider one. A name may be that of a pod or a node.
