@@ -89,6 +89,9 @@ func (c *reachedCheck) checkEvaluation() {
 		if _, exists := targets[entrance]; !exists || k.to.isInner && k.to.via != "" && k.to.via != k.to.Node {
 			continue
 		}
+		if k.to.isInner && isBoundToAddress(c.current.Config, entrance) {
+			continue // at the gateway, that is the port of a program, and the lab runs none there
+		}
 		if isOutside(k.from) && k.to.URL != "" && k.to.Pod != "" && k.to.via == "" {
 			continue // the answer is for all routers together
 		}
@@ -102,6 +105,13 @@ func (c *reachedCheck) checkEvaluation() {
 			c.disagree("evaluation: wrong", "%s: %+v, but the answer is %s: %s", k, outcome, answer.Verdict(), answer.API().Reason)
 		}
 	}
+}
+
+// isBoundToAddress reports whether a target is a host port with a hostIP.
+func isBoundToAddress(c *schema.Config, to api.Dialed) bool {
+	return slices.ContainsFunc(c.PodsOn(to.Node), func(p *schema.Pod) bool {
+		return slices.ContainsFunc(p.HostPorts, func(h schema.HostPort) bool { return h.Port == to.Port && h.HasAddress() })
+	})
 }
 
 // question returns a connection in the terms of package reach.

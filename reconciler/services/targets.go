@@ -24,8 +24,8 @@ type Target struct {
 type Targets struct {
 	// Preferred are those to which one node sends new connections, and Local those that it uses with a traffic policy Local.
 	Preferred, Local []Target
-	// All also has those that are not ready, or not preferred.
-	All []Target
+	// Serving also has those that are not preferred, and All also those that are not ready.
+	Serving, All []Target
 }
 
 // Targets returns the endpoints of a port as any node would choose them. It uses the view of the last call of Observe.
@@ -53,7 +53,8 @@ func (r *Resolver) Targets(s *schema.Service, port schema.ServicePort, family sc
 		preferred = preferNearby(s, preferred)
 	}
 	local := activeCandidates(s, lists.Filter(all, func(c candidate) bool { return c.local }))
-	return Targets{Preferred: convert(preferred), Local: convert(local), All: convert(all)}
+	serving := lists.Filter(all, func(c candidate) bool { return c.isReady(s) || c.isDraining() })
+	return Targets{Preferred: convert(preferred), Local: convert(local), Serving: convert(serving), All: convert(all)}
 }
 
 // Observe records the state of the nodes and their pods, without resolving any Service.

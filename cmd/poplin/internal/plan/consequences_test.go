@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -92,4 +93,27 @@ func TestFirstRevisionLosesNoNode(t *testing.T) {
 func computeNext(in round.Inputs) round.Result {
 	compiler := compile.New()
 	return round.ComputeNext(in, round.Compute(in, compiler), compiler)
+}
+
+// TestForecastOfCorrectedProbe checks that the failure of a former probe does not outlast it, on this node and on others.
+func TestForecastOfCorrectedProbe(t *testing.T) {
+	const pods = `
+--- {apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {nodeName: node-1, containers: [{readinessProbe: {tcpSocket: {port: %[1]d}}}]}}
+--- {apiVersion: v1, kind: Pod, metadata: {name: b}, spec: {nodeName: node-3, containers: [{readinessProbe: {tcpSocket: {port: %[1]d}}}]}}
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-3}, spec: {addresses: [192.0.2.3]}}`
+	own := schema.Name{Namespace: "default", Name: "a"}
+
+	in := liveCluster(t, goldentest.RosterText+fmt.Sprintf(pods, 79))
+	in.Health = map[schema.Name]view.Readiness{own: {}}
+	in.Members.Peers[1].Pods[0].Ready = false
+
+	for port, want := range map[int]bool{79: false, 80: true} {
+		next := in
+		next.Revision = &revision.Revision{Config: goldentest.Config(t, "\n"+goldentest.RosterText+fmt.Sprintf(pods, port)), Digest: "next"}
+
+		got := round.Forecast(in.Revision.Config, next)
+		if here, there := got.Health[own].Ready, got.Members.Peers[1].Pods[0].Ready; here != want || there != want {
+			t.Errorf("port %d: ready here: %t, on node-3: %t, want %t", port, here, there, want)
+		}
+	}
 }

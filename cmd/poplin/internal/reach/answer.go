@@ -262,6 +262,34 @@ func (a Answer) Verdict() api.Verdict {
 	return api.Fails
 }
 
+// rank orders answers from the worst to the best. One in doubt is better if some of its ways pass for certain, and worse
+// if some fail for certain.
+func (a Answer) rank() int {
+	const (
+		fails = iota
+		doubtWithFailures
+		doubt
+		partly
+		doubtWithPasses
+		passes
+	)
+	has := func(v api.Verdict) bool { return slices.ContainsFunc(a, func(w Way) bool { return w.Verdict == v }) }
+
+	switch verdict := a.Verdict(); {
+	case verdict == api.Fails:
+		return fails
+	case verdict == api.Partly:
+		return partly
+	case verdict == api.Passes:
+		return passes
+	case has(api.Passes):
+		return doubtWithPasses
+	case has(api.Fails):
+		return doubtWithFailures
+	}
+	return doubt
+}
+
 // Worst returns the first way that fails, or else the first one in doubt, or else the first one.
 func (a Answer) Worst() Way {
 	for _, verdict := range [...]api.Verdict{api.Fails, api.Unknown} {
@@ -286,9 +314,9 @@ func (a Answer) API() api.Reach {
 	return out
 }
 
-// agree reports whether some answers have the same verdict.
+// agree reports whether some answers have the same verdict, and the same kind of doubt.
 func agree(cases []Answer) bool {
-	return !slices.ContainsFunc(cases, func(a Answer) bool { return a.Verdict() != cases[0].Verdict() })
+	return !slices.ContainsFunc(cases, func(a Answer) bool { return a.rank() != cases[0].rank() })
 }
 
 // either joins the answers for cases of which it is not known which one holds. If they differ, what passes is in doubt.

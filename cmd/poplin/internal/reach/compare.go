@@ -234,34 +234,6 @@ func (f finding) isLike(d Difference) bool {
 		f.Incidental == d.Incidental && f.Cause == d.Cause && f.IsIndirect == d.IsIndirect
 }
 
-// rank orders answers from the worst to the best. One in doubt is better if some of its ways pass for certain, and worse
-// if some fail for certain.
-func (a Answer) rank() int {
-	const (
-		fails = iota
-		doubtWithFailures
-		doubt
-		partly
-		doubtWithPasses
-		passes
-	)
-	has := func(v api.Verdict) bool { return slices.ContainsFunc(a, func(w Way) bool { return w.Verdict == v }) }
-
-	switch verdict := a.Verdict(); {
-	case verdict == api.Fails:
-		return fails
-	case verdict == api.Partly:
-		return partly
-	case verdict == api.Passes:
-		return passes
-	case has(api.Passes):
-		return doubtWithPasses
-	case has(api.Fails):
-		return doubtWithFailures
-	}
-	return doubt
-}
-
 func variesByEntry(was, is Answer) bool {
 	hasEntry := func(w Way) bool { return w.entry != "" }
 	isSame := func(a, b Way) bool { return a.entry == b.entry && a.Verdict == b.Verdict && a.Cause == b.Cause }

@@ -114,7 +114,7 @@ func (p packet) dialHeadless(s *schema.Service, number uint16) (out Answer) {
 
 	var all []services.Target
 	for _, port := range ports {
-		for _, t := range p.endpointsOf(s, port, p.family, nil).Preferred {
+		for _, t := range p.withReserves(s, p.endpointsOf(s, port, p.family, nil)) {
 			t.Address = netip.AddrPortFrom(t.Address.Addr(), number)
 			all = lists.AppendNew(all, t)
 		}
@@ -300,15 +300,12 @@ func (p packet) keepsLocal(f frontend) bool {
 func (p packet) choose(f frontend) ([]services.Target, check) {
 	s := f.service
 	all := p.endpointsOf(s, f.port, p.family, p.at)
-	isCertain := func(t services.Target) bool { return p.checkProbes(s, p.endpointOf(t)).verdict == api.Passes }
 
 	switch {
 	case len(all.Preferred) == 0:
 		return nil, noEndpoints(s)
-	case !p.keepsLocal(f) && s.TrafficDistribution != "" && !slices.ContainsFunc(all.Preferred, isCertain): // the others may have to serve
-		return p.endpointsOf(s, f.port, p.family, nil).Preferred, pass
 	case !p.keepsLocal(f):
-		return all.Preferred, pass
+		return p.withReserves(s, all), pass
 	case len(all.Local) > 0:
 		return all.Local, pass
 	}
@@ -336,6 +333,15 @@ func (p packet) choose(f frontend) ([]services.Target, check) {
 	}
 	return possible, result(api.Unknown, NoLocalEndpoint, "%s has %s: Local, and the documents do not say where its containers run (%s)",
 		s.Meta.Name, field, s.Place)
+}
+
+// withReserves returns the preferred endpoints. If all of them have doubtful probes, it adds those that would serve instead.
+func (p packet) withReserves(s *schema.Service, all services.Targets) []services.Target {
+	isCertain := func(t services.Target) bool { return p.checkProbes(s, p.endpointOf(t)).verdict == api.Passes }
+	if slices.ContainsFunc(all.Preferred, isCertain) {
+		return all.Preferred
+	}
+	return all.Serving
 }
 
 func (p packet) endpointOf(t services.Target) endpoint {

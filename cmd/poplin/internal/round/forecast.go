@@ -2,17 +2,21 @@ package round
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Forecast returns the inputs as they will be once all live nodes follow
@@ -51,6 +55,13 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 		in.PublicKey = in.NextKey
 	}
 
+	for _, pod := range c.PodsOn(in.Node) {
+		if in.Health != nil && hasNewProbes(before, pod) {
+			in.Health = maps.Clone(in.Health)
+			in.Health[pod.Meta.Name] = view.Readiness{Ready: true}
+		}
+	}
+
 	forwards := services.PublishedForwards(c)
 	peers := members.Peers
 	members.Peers = nil
@@ -67,6 +78,13 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 		members.Peers = append(members.Peers, p)
 	}
 	return in
+}
+
+// hasNewProbes reports whether a revision changes the probes of a pod. Their former results then say nothing, so a
+// forecast takes the pod as ready, like a new one.
+func hasNewProbes(before *schema.Config, pod *schema.Pod) bool {
+	former := lists.Search(before.Pods, pod.Meta.Name)
+	return former != nil && former != pod && !changes.Same(&former.Probes, &pod.Probes)
 }
 
 // forecastPeer returns what a live peer will publish.
@@ -106,6 +124,7 @@ func (in Inputs) forecastPeer(before *schema.Config, p record.Peer) record.Peer 
 			}
 
 			published.Addresses = addresses[name]
+			published.Ready = published.Ready || !published.Draining && hasNewProbes(before, pod)
 			p.Pods = append(p.Pods, published)
 		}
 	}
