@@ -142,10 +142,10 @@ func (c *reachedCheck) startValidate(list []*labExpectation) func() {
 }
 
 // checkExpectation compares the result of one Expectation with the packets. If it names more clients than the lab
-// has, as `only` does, then a failure needs no evidence.
+// has, as `only` and a whole namespace do, then a failure needs no evidence.
 func (c *reachedCheck) checkExpectation(e *labExpectation) {
 	members, evidence := c.membersOf(e.clients), ""
-	isNamed := e.kind != "only" && !slices.Contains(clientGroups, e.clients[0])
+	isNamed := e.kind != "only" && !slices.Contains(clientGroups, e.clients[0]) && !strings.HasSuffix(e.clients[0], "/*")
 
 	// A denial also fails if only a closed port or a failed probe stops the client, and then no packet shows it.
 	targets := targetsOf(c.current.Config)
