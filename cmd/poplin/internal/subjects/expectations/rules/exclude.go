@@ -20,8 +20,12 @@ func (p *proof) checkDenied(e entry) string {
 		return (c.Future == nil || isWide) && p.matches(e, c) != api.Fails && !p.isException(p.allow, e, c)
 	}
 
+	p.findWays()
+	denied := lists.Filter(p.clients, isDenied)
+	unwanted := slices.Concat(denied, lists.Filter(p.futures, isDenied))
+
 	for _, verdict := range []api.Verdict{api.Passes, api.Unknown} {
-		problem := p.findIntruder(false, func(c reach.Client) bool { return isDenied(c) && p.matches(e, c) == verdict })
+		problem := p.findIntruder(false, lists.Filter(unwanted, func(c reach.Client) bool { return p.matches(e, c) == verdict }))
 		if problem != "" {
 			return problem + consequence.Either(verdict == api.Passes, "", "; its address may be in that range, unless the documents pin it")
 		}
@@ -30,7 +34,7 @@ func (p *proof) checkDenied(e entry) string {
 	// A statement that no rule could ever break is most likely a typo.
 	isOutside := func(s reach.Server) bool { return s.Address.IsValid() && len(p.network.WaysTo(s, "")) == 1 }
 	isServer := func(c reach.Client) bool { return len(p.servers) == 1 && c.Pod.Name != "" && c.Pod == p.servers[0].Pod }
-	switch denied := lists.Filter(p.clients, isDenied); {
+	switch {
 	case len(denied) == 1 && isServer(denied[0]) && !isWide:
 		return "it matches only the server itself"
 	case slices.ContainsFunc(p.servers, isOutside) && !slices.ContainsFunc(denied, func(c reach.Client) bool { return c.Pod.Name != "" }):
@@ -44,18 +48,19 @@ func (p *proof) checkOnly() string {
 	// Whatever the internet may request from a proxy is no secret for others.
 	isPublic := p.expectation.To.URL != nil && slices.ContainsFunc(p.allow, func(e entry) bool { return e.Group == schema.Internet })
 
-	return p.findIntruder(isPublic, func(c reach.Client) bool {
+	isAllowed := func(c reach.Client) bool {
 		isPod := !c.Address.IsValid() && c.Node == ""
-		return !slices.ContainsFunc(p.allow, func(e entry) bool { return (!isPod || !e.hasOutsiders) && p.matches(e, c) == api.Passes })
-	})
+		return slices.ContainsFunc(p.allow, func(e entry) bool { return (!isPod || !e.hasOutsiders) && p.matches(e, c) == api.Passes })
+	}
+
+	p.findWays()
+	return p.findIntruder(isPublic, slices.DeleteFunc(slices.Concat(p.clients, p.futures), isAllowed))
 }
 
 // findIntruder tries each way to the servers with some clients. It returns a connection that gets through, or else one
-// that may, or "".
-func (p *proof) findIntruder(skipsRoutes bool, isUnwanted func(reach.Client) bool) (doubt string) {
-	p.findWays()
-
-	for _, c := range lists.Filter(slices.Concat(p.clients, p.futures), isUnwanted) {
+// that may, or "". It needs the results of findWays.
+func (p *proof) findIntruder(skipsRoutes bool, clients []reach.Client) (doubt string) {
+	for _, c := range clients {
 		if p.followed > maxWays {
 			return tooLarge
 		}
