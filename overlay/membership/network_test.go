@@ -250,8 +250,14 @@ func TestManyPods(t *testing.T) {
 
 // TestStreamsOnly checks that everything works if UDP is blocked between the
 // nodes, and that a problem is reported.
+// It needs a simulated clock, because a process that a busy machine delays reports no such problem.
 func TestStreamsOnly(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testStreamsOnly)
+}
+
+func testStreamsOnly(t *testing.T) {
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist does not wait for its goroutines
+
 	c := newCluster(t, 3)
 	c.fabric.noUDP = true
 	c.change = func(o *Options) { o.Timing.TCPOnly = 300 * time.Millisecond }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -24,8 +25,14 @@ func problemOf(s peerlist.Snapshot, code record.ProblemCode) record.Problem {
 }
 
 // TestPeerThatOnlyOthersReach checks that a peer is said to answer over TCP only if it has done so.
+// It needs a simulated clock, because a process that a busy machine delays says nothing about its peers' protocols.
 func TestPeerThatOnlyOthersReach(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testPeerThatOnlyOthersReach)
+}
+
+func testPeerThatOnlyOthersReach(t *testing.T) {
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist does not wait for its goroutines
+
 	c := newCluster(t, 3)
 	c.change = func(o *Options) { o.Timing.TCPOnly = time.Second }
 	c.startAll(3)
