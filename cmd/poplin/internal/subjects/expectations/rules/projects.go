@@ -85,7 +85,9 @@ func hostPorts(published []consequence.PublishedPort) (out []schema.HostPort) {
 			if p.Ports.First != 0 {
 				number = min(int(p.Ports.First)+target-int(p.Targets.First), int(p.Ports.Last))
 			}
-			out = append(out, schema.HostPort{Address: p.Address, Port: uint16(number), ContainerPort: uint16(target), Protocol: p.Ports.Protocol})
+
+			port := schema.HostPort{Address: p.Address, Port: uint16(number), ContainerPort: uint16(target), Protocol: p.Ports.Protocol}
+			out = append(out, port)
 		}
 	}
 	return out

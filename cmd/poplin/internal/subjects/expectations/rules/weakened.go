@@ -85,7 +85,8 @@ func lostStatements(was *schema.Expectation, successors []*schema.Expectation) (
 
 	for _, old := range was.Deny {
 		keeps := func(e *schema.Expectation) bool {
-			mayAdmit := includes(e, e.Allow, was, old) || slices.ContainsFunc(e.Allow, func(c schema.Clients) bool { return mayCover(c, old) })
+			mayCoverOld := func(c schema.Clients) bool { return mayCover(c, old) }
+			mayAdmit := includes(e, e.Allow, was, old) || slices.ContainsFunc(e.Allow, mayCoverOld)
 			return (includes(e, e.Deny, was, old) || e.Only && !mayAdmit) && len(gaps(old, e, e.Allow, was.Allow)) == 0
 		}
 		if !slices.ContainsFunc(successors, keeps) {
