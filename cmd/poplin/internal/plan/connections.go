@@ -95,7 +95,7 @@ func addLines(p *api.Plan, severity api.Severity, lines []*connectionLine) {
 
 // textOf judges a difference. An end is harmful unless it is in doubt. So is a way of the internet around a rule. A new
 // public port is what its document asks for, so it is only a warning. A difference at one entry node is in doubt, because
-// nobody may send through that node. An end is also harmful if only endpoints with doubtful probes remain.
+// the client may use another node. An end is also harmful if only endpoints with doubtful probes remain.
 func textOf(d reach.Difference) connectionText {
 	if d.Exposes {
 		d.Pods, d.Nodes = nil, nil // they had other ways
