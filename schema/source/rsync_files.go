@@ -27,6 +27,7 @@ var word = regexp.MustCompile(`^(?:[A-Z]?[a-z]*|[A-Z]*)[0-9]*$`)
 func (s *scan) noteSkipped(real string, isDir bool) {
 	base := path.Base(real)
 	switch {
+	case real == PushDir:
 	case isDir && base == stagingFolder:
 		s.staging = append(s.staging, real)
 	case isDir:

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -26,6 +27,7 @@ type scan struct {
 	unsafe   schema.Diagnostics
 	newest   entry  // the entry with the newest ctime
 	busy     string // the lock of git, or ""
+	pushing  bool   // PushReady existed before or after the walk
 	git      head
 	revision string // from a link, a file or git; "" if there is none
 	err      error  // ErrMissing, ErrEmpty, ErrUnstable, ErrRefused
@@ -77,7 +79,10 @@ func scanRoot(root string) *scan {
 		return s
 	}
 	s.resolved = resolved
-	if s.err = walk(s); s.err != nil {
+	s.notePush()
+	s.err = walk(s)
+	s.notePush()
+	if s.err != nil {
 		s.err = fmt.Errorf("%w (in %s)", s.err, root)
 		return s
 	}
@@ -118,8 +123,8 @@ func (s *scan) watchName(dir string, dirID id, name string, required bool) {
 
 // concerns reports whether an event for a path may change the result of a scan.
 func (s *scan) concerns(path string) bool {
-	_, inTree := relativeTo(s.resolved, path)
-	return s.names[path] || s.resolved != "" && inTree
+	name, inTree := relativeTo(s.resolved, path)
+	return s.names[path] || s.resolved != "" && inTree && !strings.HasPrefix(name, PushDir+"/")
 }
 
 // add records an entry of the tree.

@@ -47,6 +47,8 @@ func (d *debouncer) decide(s *scan, now time.Time, first bool) decision {
 	}
 	d.seen = s
 	switch noDocuments := errors.Is(s.err, ErrMissing) || errors.Is(s.err, ErrEmpty); {
+	case s.pushing:
+		return decision{scanAgain, d.quiet, pushProblem}
 	case s.same(d.accepted):
 		return decision{kind: unchanged}
 	case first && noDocuments:
@@ -80,7 +82,7 @@ func (d *debouncer) isSwapped(s *scan) bool {
 		d.swap = nil
 	}
 
-	if s.busy != "" {
+	if s.busy != "" || s.pushing {
 		d.swap = nil
 	}
 	return d.swap != nil && s.err == nil
