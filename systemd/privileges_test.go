@@ -14,7 +14,7 @@ func TestPrivileges(t *testing.T) {
 			"ReadWritePaths": "/run /etc/netns", "ProtectHome": "read-only", "RestrictNamespaces": "net mnt",
 			"SystemCallFilter": "@system-service @mount", "ExecStart": "/usr/bin/poplin run",
 			"CapabilityBoundingSet": "CAP_NET_ADMIN CAP_NET_BROADCAST CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SYS_ADMIN " +
-				"CAP_SYS_PTRACE CAP_SYS_CHROOT CAP_CHOWN CAP_DAC_READ_SEARCH",
+				"CAP_SYS_PTRACE CAP_SYS_CHROOT CAP_CHOWN CAP_DAC_READ_SEARCH CAP_LEASE",
 		},
 		"poplin-ingress@.service": {
 			"User": "poplin-ingress", "NetworkNamespacePath": "/run/netns/%i", "CapabilityBoundingSet": "CAP_NET_BIND_SERVICE",

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -15,11 +16,16 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
+// errOpen follows the name of a document that a stalled copy may have left incomplete.
+var errOpen = errors.New("is open for writing; let its program finish, or end that program and write the file again")
+
 // reader reads the files of a scan. It caches contents by stamp, so that only
 // changed files are read again.
 type reader struct {
 	cache map[string]cached
 	reads int // files opened so far
+	// awaitsWriters makes a read fail with errOpen while a changed document is open for writing.
+	awaitsWriters bool
 }
 
 // cached is a file that was read. Trees share its path and content, so that two
@@ -110,6 +116,8 @@ func (r *reader) file(dir *os.Root, d document) (cached, error) {
 	file := schema.File{Path: d.path, Content: content}
 	if old, ok := r.cache[d.path]; ok && bytes.Equal(old.file.Content, content) {
 		file = old.file // so that only one copy stays in memory
+	} else if r.awaitsWriters && hasWriter(f) {
+		return cached{}, fmt.Errorf("%s %w", d.path, errOpen)
 	}
 	return cached{d.stamp, file, sha256.Sum256(content), d.stamp.racy(at)}, nil
 }

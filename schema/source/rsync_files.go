@@ -153,3 +153,14 @@ func (f *fileSearch) hasNewEntry(folder string) bool {
 	info, err := f.root.Lstat(folder)
 	return err == nil && time.Since(time.Unix(0, stampOf(info).ctime)).Abs() < abandonAfter
 }
+
+// isOpenForWriting is hasWriter for a name below the root.
+func isOpenForWriting(root *os.Root, name string) bool {
+	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+
+	return hasWriter(f)
+}

@@ -145,19 +145,3 @@ func ioCounters(pid string) string {
 	text, _, _ := strings.Cut(string(counters), "syscr")
 	return text
 }
-
-// isOpenForWriting reports whether a process in any namespace is known to have a file open for writing. The kernel refuses
-// a read lease for such a file (fcntl(2)). Only the file's owner may ask, and network file systems refuse for other reasons.
-func isOpenForWriting(root *os.Root, name string) bool {
-	f, err := root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-
-	_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
-	if err == nil {
-		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // after a fork, closing would not end it
-	}
-	return errors.Is(err, unix.EAGAIN) && remoteFS(path.Join(root.Name(), name)) == ""
-}

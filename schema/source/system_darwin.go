@@ -25,5 +25,5 @@ func remoteFS(path string) string {
 // findReceivers finds no transfers of rsync, because macOS has no /proc.
 func findReceivers() []receiver { return nil }
 
-// isOpenForWriting cannot tell, because macOS has no leases.
-func isOpenForWriting(*os.Root, string) bool { return false }
+// hasWriter cannot tell, because macOS has no leases.
+func hasWriter(*os.File) bool { return false }

@@ -1,6 +1,8 @@
 package source
 
 import (
+	"errors"
+	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -35,4 +37,14 @@ func remoteFS(path string) string {
 		return "AFS"
 	}
 	return ""
+}
+
+// hasWriter reports whether a process in any namespace is known to have a file open for writing. The kernel refuses a read
+// lease for such a file (fcntl(2)). Asking needs the file's owner or CAP_LEASE, and network file systems refuse for other reasons.
+func hasWriter(f *os.File) bool {
+	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	if err == nil {
+		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // after a fork, closing would not end it
+	}
+	return errors.Is(err, unix.EAGAIN) && remoteFS(f.Name()) == ""
 }

@@ -3,8 +3,9 @@
 //
 // The package returns only complete versions of the tree. A version is complete if
 // nothing changed while it was read (inodes, sizes, ctimes, targets of symbolic
-// links), neither git nor rsync is at work, and nothing was written for a
-// quiet period. Events only trigger a scan; changes are always found by scanning.
+// links), neither git, rsync nor `poplin push` is at work, no changed document is
+// open for writing, and nothing was written for a quiet period.
+// Events only trigger a scan; changes are always found by scanning.
 // The ctime is compared, not the mtime, because rsync, cp -p and touch set mtimes.
 //
 // Replacing a symbolic link on the root's path is atomic. It needs no quiet

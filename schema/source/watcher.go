@@ -59,9 +59,12 @@ func New(o Options) *Watcher {
 	o.Log = cmp.Or(o.Log, slog.Default())
 	o.Wait = cmp.Or(o.Wait, 10*time.Second)
 	o.Rescan = cmp.Or(o.Rescan, time.Minute)
+
+	r := newReader()
+	r.awaitsWriters = true
 	return &Watcher{
 		o:         o,
-		reader:    newReader(),
+		reader:    r,
 		debouncer: debouncer{quiet: o.Quiet},
 		transfers: transfers{quiet: o.Quiet, receivers: findReceivers},
 		open:      newInotify,
@@ -284,7 +287,11 @@ func (w *Watcher) scan() *scan {
 
 // readAndPublish reads the files and publishes the tree.
 func (w *Watcher) readAndPublish(s *scan) decision {
+	start := time.Now()
 	tree, err := w.reader.read(w.o.Root, s)
+	if errors.Is(err, errOpen) { // closing the file causes no event
+		return decision{scanAgain, pollInterval(w.scanDuration + time.Since(start)), "a tool is writing: " + err.Error()}
+	}
 	if errors.Is(err, ErrUnstable) {
 		return decision{scanAgain, w.debouncer.retryInterval(), err.Error()}
 	}
