@@ -69,40 +69,95 @@ func Resolve(t Links, name string) (string, error) {
 // Origins returns the path in a tree of each file that hosts copy for a directory, by its name in the copy.
 // A link to another part of the tree is replaced by the files of its target. All other links stay links.
 func Origins(t Tree, dir string) (map[string]string, error) {
-	origins := map[string]string{}
-	return origins, collect(t, origins, ".", []string{dir})
+	tooMany := Error{What: fmt.Sprintf("the project has more than %d files", maxFiles), Remedy: "put them into an image"}
+	return copier{tree: t, keeps: staysInside, tooMany: tooMany}.copy(dir)
+}
+
+var errTooManyLinked = Error{
+	What:   fmt.Sprintf("the directory has more than %d files, with the targets of its symbolic links", maxFiles),
+	Remedy: "link to fewer or smaller folders",
+}
+
+// Synced is like Origins for the directory of the documents in a repository. The result is what `poplin sync` gives to hosts.
+func Synced(repository Tree, dir string) (map[string]string, error) {
+	// A target such as common/../x means another file once the link common is replaced by a folder.
+	keeps := func(link, target string) bool {
+		return staysInside(link, target) && !strings.Contains(strings.TrimLeft(target, "./")+"/", "/../")
+	}
+	return copier{tree: repository, keeps: keeps, tooMany: errTooManyLinked}.copy(dir)
+}
+
+// Flattened is like Synced, but also replaces the links within the directory. A link stays only if CheckLink refuses it.
+func Flattened(repository Tree, dir string) (map[string]string, error) {
+	keeps := func(string, string) bool { return false }
+	return copier{tree: repository, keeps: keeps, tooMany: errTooManyLinked}.copy(dir)
+}
+
+// CheckLink returns the reason why a link of a repository cannot be replaced by its target, or nil.
+func CheckLink(repository Tree, link string) error {
+	target, err := Resolve(repository, link)
+	if errors.Is(err, errLeaves) {
+		return errors.New("the symbolic link is absolute or leaves the repository")
+	}
+	if err != nil {
+		return err
+	}
+
+	names, err := repository.Names(target)
+	if err == nil && len(names) == 0 {
+		return fmt.Errorf("the symbolic link leads to %s, which is missing, ignored by git, or part of a submodule or of .git", target)
+	}
+	return err
+}
+
+// staysInside reports whether the target of a link is in the directory to which the path of the link is relative.
+func staysInside(link, target string) bool {
+	return filepath.IsLocal(path.Join(path.Dir(link), target))
+}
+
+// copier lists the copy of a directory.
+type copier struct {
+	tree    Tree
+	keeps   func(link, target string) bool // reports whether a link stays a link
+	tooMany error                          // for more than maxFiles
+	origins map[string]string
+}
+
+func (c copier) copy(dir string) (map[string]string, error) {
+	c.origins = map[string]string{}
+	return c.origins, c.collect(".", []string{dir})
 }
 
 // collect adds the files at the last path of via to origins, with names below as. The other paths have led there.
-func collect(t Tree, origins map[string]string, as string, via []string) error {
+func (c copier) collect(as string, via []string) error {
 	from := via[len(via)-1]
-	root, err := Resolve(t, from)
+	root, err := Resolve(c.tree, from)
 
 	var names []string
 	if err == nil {
-		names, err = t.Names(root)
+		names, err = c.tree.Names(root)
 	}
 	if err != nil && !errors.Is(err, errLeaves) {
 		return err
 	}
 	if len(names) == 0 && len(via) > 1 {
-		origins[as] = from
+		c.origins[as] = from
 	}
 
 	for _, name := range names {
 		relative, _ := filepath.Rel(root, name)
 
-		switch target, err := t.Target(name); {
+		switch target, err := c.tree.Target(name); {
 		case err != nil:
 			return err
-		case len(origins) >= maxFiles:
-			return Error{What: fmt.Sprintf("the project has more than %d files", maxFiles), Remedy: "put them into an image"}
-		case filepath.IsLocal(path.Join(path.Dir(relative), target)):
-			origins[path.Join(as, relative)] = name
+		case len(c.origins) >= maxFiles:
+			return c.tooMany
+		case target == "" || c.keeps(relative, target):
+			c.origins[path.Join(as, relative)] = name
 		case slices.Contains(via, name):
 			return loopError(name)
 		default:
-			if err := collect(t, origins, path.Join(as, relative), append(via, name)); err != nil {
+			if err := c.collect(path.Join(as, relative), append(via, name)); err != nil {
 				return err
 			}
 		}

@@ -36,6 +36,8 @@ type revision struct {
 	signed bool // a trusted key has signed it
 	// submodules are the paths of those below the synced path. They are not among the files.
 	submodules []string
+	// origins has the path in the commit of each file and submodule. It is nil unless links may have been replaced.
+	origins map[string]string
 	// warnings are in the status for as long as the revision is installed.
 	warnings []syncstate.Warning
 	// read calls write for each of the files, in order.

@@ -10,12 +10,33 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
-// list returns the files of a commit below the path.
+// list returns the files of a commit below the path. A symbolic link that leaves the path is replaced by its target.
 func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) {
 	prefix := strings.TrimPrefix(g.settings.subdirectory()+"/", "./")
+	r, err := g.listBelow(ctx, commit, prefix)
+	if err != nil {
+		return nil, err
+	}
+	if len(r.files)+len(r.submodules) == 0 && prefix != "" {
+		return nil, refuseMissingPath(commit, g.settings)
+	}
+	if prefix == "" || len(r.links()) == 0 {
+		return r, nil
+	}
+
+	whole, err := g.openCommit(ctx, commit)
+	if err != nil {
+		return nil, err
+	}
+	return r, whole.fill(ctx, r, g.settings.subdirectory(), deploy.Synced)
+}
+
+// listBelow returns the files of a commit whose paths start with a prefix, which is "" or ends with a slash.
+func (g *gitSource) listBelow(ctx context.Context, commit, prefix string) (*revision, error) {
 	c := g.git("--literal-pathspecs", "ls-tree", "-r", "-z", "--full-tree", commit, "--", "./"+prefix)
 	listing, err := c.output(ctx)
 	if err != nil {
@@ -30,9 +51,6 @@ func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) 
 		} else if strings.Contains(head, " commit ") {
 			r.submodules = append(r.submodules, strings.TrimPrefix(file, prefix))
 		}
-	}
-	if len(r.files)+len(r.submodules) == 0 && prefix != "" {
-		return nil, refuseMissingPath(commit, g.settings)
 	}
 
 	r.read = func(ctx context.Context, files []string, write writeFunc) error {
