@@ -88,6 +88,7 @@ func addCommands(root *cobra.Command, program cmdutil.Options) {
 		newAllocateCommand(),
 		newClientCommand(),
 		newEnvCommand(),
+		newExportCommand(),
 		setup.NewKeyCommand(),
 		secrets.NewCommand(),
 		newSchemaCommand(),
