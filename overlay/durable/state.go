@@ -62,6 +62,8 @@ const (
 	ProjectData Name = "project-data.json"
 	// Guard has the rules of the guarded links, for the next boot.
 	Guard Name = "guard.json"
+	// Incoming has the signs that an rsync to the directory of documents is unfinished.
+	Incoming Name = "incoming.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -70,7 +72,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served, NodeNames, Firewall, FirewallPods, ProjectData, Guard,
+		Served, NodeNames, Firewall, FirewallPods, ProjectData, Guard, Incoming,
 	}
 }
 
@@ -79,14 +81,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 11
+const version = 12
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case FirewallPods:
+	case Incoming:
 		return version
+	case FirewallPods:
+		return 11
 	case Guard:
 		return 10
 	case ProjectData:

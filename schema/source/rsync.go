@@ -13,7 +13,7 @@ import (
 //     PID namespace or another client of a network file system, and do not count if they work in a parent of the root.
 //   - Its temporary files. They show only the time in which a file arrives, and they remain if rsync is killed.
 //
-// Together they show that a transfer was interrupted: see incoming.
+// Both can show that a transfer was interrupted: see Incoming and exit.
 
 // abandonAfter is how long a transfer must make no progress before it counts as abandoned.
 const abandonAfter = time.Minute
@@ -30,25 +30,27 @@ type sign struct {
 	active time.Time // its last progress
 	alive  bool      // a process is known to be behind it
 	ended  bool      // the transfer was interrupted, so waiting does not help
+	open   string    // the name below the root of a temporary file that is open, or ""
 }
+
+// interruption is the text of a sign that has ended.
+const interruption = "rsync ended before all files had arrived; push again, or run `poplin reload` to use the directory as it is"
 
 // counts reports whether the tree may still be incomplete. written is the time of the last write to the tree.
 //
-// A leftover counts until it is old or the tree is written again. A live transfer may stall for any time, so it needs both:
+// A leftover counts until the tree is written again. A live transfer may stall for any time, so it must also be idle:
 // the receiver of a lost connection stays for hours, and must not block the next push.
 func (s sign) counts(now, written time.Time) bool {
-	isIdle := now.Sub(s.active).Abs() >= abandonAfter
 	isOvertaken := written.Sub(s.active) > overtakeMargin
-
-	if s.alive {
-		return !isIdle || !isOvertaken
-	}
-	return !isIdle && !isOvertaken
+	return !isOvertaken || (s.alive && !s.isIdle(now))
 }
+
+func (s sign) isIdle(now time.Time) bool { return now.Sub(s.active).Abs() >= abandonAfter }
 
 // receiver is an rsync that writes below a folder.
 type receiver struct {
 	pid    int
+	parent int    // the process that ends last, with the result of the transfer
 	folder string // its real path
 	file   string // the real path of the temporary file that it has open, or ""
 	// progress changes whenever it reads or writes.
@@ -65,11 +67,15 @@ type transfers struct {
 	// firstFile and lastFile are when temporary files were seen, if they are all that shows the present transfer.
 	firstFile, lastFile time.Time
 
-	incoming  map[string]*incoming // by name
-	dismissed time.Time            // earlier leftovers do not count
+	incoming  Incoming
+	created   string        // the latest file with a temporary name, from events
+	lastSeen  time.Time     // when a receiver or a new temporary file of rsync was last seen
+	exits     map[int]exit  // by process ID
+	failed    *IncomingFile // from an exit, until interrupted has checked it
+	dismissed time.Time     // earlier leftovers do not count
 }
 
-// observe notes the progress of the receivers in the folders of a scan.
+// observe notes the progress of the receivers in the folders of a scan, and the temporary files that are open there.
 func (t *transfers) observe(s *scan, now time.Time) {
 	active := make(map[receiver]time.Time)
 	for _, r := range t.receivers() {
@@ -82,11 +88,20 @@ func (t *transfers) observe(s *scan, now time.Time) {
 		if since, ok := t.active[r]; ok {
 			active[r] = since
 		}
+
+		t.lastSeen = now
+		if name, isInTree := relativeTo(s.resolved, r.file); isInTree && r.file != "" {
+			t.track(s, name)
+		}
 	}
 
 	t.active = active
 	t.observed = now
-	t.trackIncoming(s)
+	t.watchExits(s, now)
+
+	for file := range temporaryFiles(s, false) {
+		t.trackOpen(s, file.open)
+	}
 }
 
 // running returns a sign that the tree of a scan is in the middle of a transfer, or nil.
@@ -104,9 +119,15 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 		}
 	}
 
-	if found := t.interrupted(); found != nil {
+	for _, e := range t.exits {
+		if !isComplete && e.seen.Before(now) {
+			return &sign{what: "rsync is ending", active: e.seen}
+		}
+	}
+
+	if t.interrupted(s) {
 		t.firstFile = time.Time{}
-		return found
+		return &sign{what: interruption, ended: true}
 	}
 
 	for file := range temporaryFiles(s, !isComplete) {
@@ -116,6 +137,9 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 
 		if file.alive {
 			t.noteFile(now)
+			t.trackOpen(s, file.open)
+		} else if file.isIdle(now) {
+			return &sign{what: interruption, ended: true}
 		}
 		return &file
 	}

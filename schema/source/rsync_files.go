@@ -74,6 +74,9 @@ func (f *fileSearch) report(name string, info fs.FileInfo, isOpen bool) {
 	}
 
 	found := sign{what: escapeInvalid(name) + " exists", active: time.Unix(0, stampOf(info).ctime), alive: isOpen}
+	if isOpen && temporaryName.MatchString(path.Base(name)) {
+		found.open = name
+	}
 	f.isDone = !f.yield(found)
 }
 

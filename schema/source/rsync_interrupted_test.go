@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/fsnotify/fsnotify"
 )
 
 var halfRenamed = files{"a.yaml": "a: 1\n"}
@@ -27,7 +29,10 @@ func (p push) watched(t *testing.T) *Watcher {
 func (p push) interrupt(t *testing.T, w *Watcher, signal syscall.Signal) {
 	group, _ := p.stall(t)
 	waitForProblem(t, w, "rsync runs")
+	p.kill(t, group, signal)
+}
 
+func (p push) kill(t *testing.T, group int, signal syscall.Signal) {
 	must(t, syscall.Kill(-group, signal))
 	until(t, "the end of rsync", func() bool {
 		return !slices.ContainsFunc(findReceivers(), func(r receiver) bool { return r.folder == p.root })
@@ -50,6 +55,7 @@ func waitForProblem(t *testing.T, w *Watcher, text string) {
 }
 
 func TestInterruptedRsyncKeepsTheOldTree(t *testing.T) {
+	t.Parallel()
 	pushAgain := func(t *testing.T, p push, _ *Watcher) { p.complete(t, plainFlags...) }
 	reload := func(_ *testing.T, _ push, w *Watcher) { w.ReadNow() }
 	edit := func(t *testing.T, p push, _ *Watcher) { put(t, p.root, afterRename) }
@@ -127,7 +133,7 @@ func TestCompleteRsyncIsNotInterrupted(t *testing.T) {
 			case "removed":
 				must(t, os.Remove(filepath.Join(p.root, c.large)))
 				w.last = scanRoot(p.root)
-				w.event(filepath.Join(p.root, c.large))
+				w.event(fsnotify.Event{Name: filepath.Join(p.root, c.large), Op: fsnotify.Remove})
 			}
 
 			if found := w.transfers.running(scanRoot(p.root), time.Now(), false); found != nil {
@@ -155,6 +161,7 @@ func TestOtherProgramIsNotInterrupted(t *testing.T) {
 
 // The second watcher stands for a restart of the daemon, which does not know how long the first transfer has hung.
 func TestPushBesideAHungRsync(t *testing.T) {
+	t.Parallel()
 	for name, flags := range map[string][]string{"plain": plainFlags, "manual": manualFlags} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -50,8 +51,9 @@ func findReceivers() []receiver {
 		}
 
 		number, _ := strconv.Atoi(pid)
+		parentNumber, _ := strconv.Atoi(parent)
 		progress := ioCounters(pid) + ioCounters(parent)
-		found = append(found, receiver{pid: number, folder: folder, file: file, progress: progress})
+		found = append(found, receiver{pid: number, parent: parentNumber, folder: folder, file: file, progress: progress})
 	}
 	return found
 }
@@ -144,4 +146,41 @@ func ioCounters(pid string) string {
 	counters, _ := os.ReadFile(path.Join("/proc", pid, "io"))
 	text, _, _ := strings.Cut(string(counters), "syscr")
 	return text
+}
+
+// isOpenInOtherProgram reports whether a visible process other than rsync has a file open.
+func isOpenInOtherProgram(file string) bool {
+	descriptors, _ := filepath.Glob("/proc/[1-9]*/fd/*")
+
+	return slices.ContainsFunc(descriptors, func(fd string) bool {
+		if target, _ := os.Readlink(fd); target != file {
+			return false
+		}
+
+		_, isRsync := parentOfRsync(strings.Split(fd, "/")[2])
+		return !isRsync
+	})
+}
+
+// openProcess returns a pidfd.
+func openProcess(pid int) (*os.File, error) {
+	fd, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "pidfd"), nil
+}
+
+// exitOfRsync returns what is known about a pidfd. Linux tells the exit status from 6.15.
+// With the codes 23 to 25, rsync has reached its end. 23 also means that it could not set an owner or a time.
+func exitOfRsync(process *os.File) (isRunning, isInterrupted bool) {
+	info := unix.PidfdInfo{Mask: unix.PIDFD_INFO_EXIT}
+	if unix.IoctlPidfdInfo(int(process.Fd()), &info) != nil {
+		return false, false
+	}
+	if info.Mask&unix.PIDFD_INFO_EXIT == 0 {
+		return true, false
+	}
+
+	return false, !slices.Contains([]int{0, 23, 24, 25}, unix.WaitStatus(info.Exit_code).ExitStatus())
 }

@@ -126,6 +126,7 @@ func waitForTransfer(t *testing.T, w *Watcher, kept files) {
 }
 
 func TestStalledRsync(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		large        string
 		flags        []string
@@ -170,6 +171,7 @@ func TestStalledRsync(t *testing.T) {
 
 // TestPushAfterAnInterruptedRsync needs less time than a leftover takes to expire.
 func TestPushAfterAnInterruptedRsync(t *testing.T) {
+	t.Parallel()
 	for name, signal := range map[string]syscall.Signal{"interrupted": syscall.SIGINT, "killed": syscall.SIGKILL} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -232,9 +234,9 @@ func TestTemporaryFilesExpire(t *testing.T) {
 		isOpen                              bool
 		now, old, overtaken, oldAndReplaced bool
 	}{
-		{name: ".large.txt.aB3x9Z", now: true},
-		{name: ".~tmp~/large.txt", now: true},
-		{name: ".git/.~tmp~/index", now: true},
+		{name: ".large.txt.aB3x9Z", now: true, old: true},
+		{name: ".~tmp~/large.txt", now: true, old: true},
+		{name: ".git/.~tmp~/index", now: true, old: true},
 		{name: ".large.txt.aB3x9Z", isOpen: true, now: true, old: true, overtaken: true},
 		{name: ".large.txt.qwerty", isOpen: true, now: true, old: true, overtaken: true},
 		{name: ".~tmp~/large.txt", isOpen: true, now: true, old: true, overtaken: true},

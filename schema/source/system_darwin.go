@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"os"
 	"syscall"
 
@@ -27,3 +28,11 @@ func findReceivers() []receiver { return nil }
 
 // hasWriter cannot tell, because macOS has no leases.
 func hasWriter(*os.File) bool { return false }
+
+// The following functions are about transfers that findReceivers or hasWriter have found.
+
+func isOpenInOtherProgram(string) bool { return false }
+
+func openProcess(int) (*os.File, error) { return nil, errors.ErrUnsupported }
+
+func exitOfRsync(*os.File) (isRunning, isInterrupted bool) { return false, false }

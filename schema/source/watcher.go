@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -24,6 +25,10 @@ type Options struct {
 	Log    *slog.Logger  // default slog.Default()
 	Wait   time.Duration // maximum wait for the quiet period before StateUnstable; default 10 s
 	Rescan time.Duration // interval between scans without events; default 60 s
+
+	// Save, if not nil, keeps the signs of an unfinished rsync for the Incoming of the next start. It is called when they change.
+	Save     func(Incoming)
+	Incoming Incoming
 }
 
 // Watcher watches the directory and publishes complete versions of it.
@@ -44,6 +49,7 @@ type Watcher struct {
 	next         time.Time // time of the next scan
 	dirtySince   time.Time // zero if the latest change was accepted or reported
 	pollReason   string
+	restored     string // the digest of the files of Share, or ""
 
 	mu      sync.Mutex
 	latest  Snapshot
@@ -66,7 +72,7 @@ func New(o Options) *Watcher {
 		o:         o,
 		reader:    r,
 		debouncer: debouncer{quiet: o.Quiet},
-		transfers: transfers{quiet: o.Quiet, receivers: findReceivers},
+		transfers: transfers{quiet: o.Quiet, receivers: findReceivers, incoming: maps.Clone(o.Incoming)},
 		open:      newInotify,
 		latest:    Snapshot{State: StateWaiting, Problem: "not read yet", At: time.Now()},
 		changes:   make(chan struct{}, 1),
@@ -122,8 +128,9 @@ func awaitFileClock(t time.Time) {
 }
 
 // Share makes the trees use the memory of files that the caller has already, where
-// the contents are equal. It must be called before Run.
+// the contents are equal. An interrupted rsync does not replace these files. It must be called before Run.
 func (w *Watcher) Share(files []schema.File) {
+	w.restored = Digest(files)
 	for _, f := range files {
 		w.reader.cache[f.Path] = cached{file: f, racy: true}
 	}
@@ -135,6 +142,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	defer w.stopWatching()
+	defer w.transfers.forget()
 	for {
 		var events <-chan fsnotify.Event
 		var failures <-chan error
@@ -145,7 +153,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case e := <-events:
-			w.event(e.Name)
+			w.event(e)
 		case err := <-failures:
 			if !errors.Is(err, fsnotify.ErrEventOverflow) {
 				w.o.Log.Debug("inotify failed", "error", err)
@@ -174,13 +182,15 @@ func (w *Watcher) scheduleReload() {
 
 // event schedules a scan after an event for a path. Events only trigger scans, which
 // find out what changed. While a tool writes, scans take at most a tenth of the time.
-func (w *Watcher) event(path string) {
-	if !w.last.concerns(path) {
+func (w *Watcher) event(e fsnotify.Event) {
+	if !w.last.concerns(e.Name) {
 		return
 	}
 
-	w.transfers.noteEvent(path)
-	if _, ok := w.watched[path]; ok {
+	if name, ok := relativeTo(w.last.resolved, e.Name); ok {
+		w.transfers.noteEvent(name, e.Op)
+	}
+	if _, ok := w.watched[e.Name]; ok {
 		w.watched = nil // the folder may be another one
 	}
 	if soon := w.lastScan.Add(10 * w.scanDuration); soon.Before(w.next) {
@@ -209,57 +219,6 @@ func (w *Watcher) scanAndPublish() {
 	case scanAgain:
 		w.postpone(now, v)
 	}
-}
-
-// awaitRsync postpones the decision to use a scan while rsync writes the tree. The search is too costly for every scan.
-func (w *Watcher) awaitRsync(s *scan, now time.Time, v decision) decision {
-	if v.kind == scanAgain && len(s.temporary)+len(w.transfers.incoming) > 0 { // a transfer may end within the quiet period
-		w.transfers.observe(s, now)
-		w.scanDuration += time.Since(now)
-	}
-
-	isFirstError := v.kind == reportError && w.Latest().Tree.Digest == ""
-	if v.kind == scanAgain || isFirstError || s.resolved == "" {
-		return v
-	}
-
-	if v.kind == unchanged {
-		if now.Sub(w.transfers.observed) >= abandonAfter { // a receiver may hang before its first write
-			w.transfers.observe(s, now)
-		}
-		return v
-	}
-
-	isComplete := w.debouncer.swap != nil || w.debouncer.isDeclaredComplete(s)
-	found := w.transfers.running(s, now, isComplete)
-	if found != nil && found.ended && (isComplete || !w.replacesDocuments(s)) {
-		w.transfers.dismiss(now)
-		found = w.transfers.running(s, now, isComplete)
-	}
-
-	if found == nil {
-		return v
-	}
-	if found.ended {
-		return decision{scanAgain, pollInterval(w.scanDuration), found.what}
-	}
-
-	// A slow transfer is no problem while it makes progress.
-	if found.active.After(w.dirtySince) && !found.active.After(now) {
-		w.dirtySince = found.active
-	}
-	return decision{scanAgain, max(w.debouncer.retryInterval(), 10*time.Since(now)), "a tool is writing: " + found.what}
-}
-
-// replacesDocuments reports whether a tree was accepted, and a scan may have other documents.
-func (w *Watcher) replacesDocuments(s *scan) bool {
-	accepted := w.Latest().Tree.Digest
-	if accepted == "" || s.err != nil {
-		return false
-	}
-
-	tree, err := w.reader.read(w.o.Root, s)
-	return err != nil || tree.Digest != accepted
 }
 
 // scan scans the directory and updates the watches. It repeats that until no

@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/wake"
 )
@@ -33,10 +34,25 @@ type documents struct {
 func newDocuments(o Options, kick func(), setStatus func(string)) *documents {
 	return &documents{
 		Follower: revision.NewFollower(o.Log, o.StateDir, subjects.Guards),
-		watcher:  source.New(source.Options{Root: o.ConfigDir, Quiet: o.SourceQuiet, Mode: o.SourceMode, Log: o.Log}),
+		watcher:  newWatcher(o),
 		changes:  make(chan struct{}, 1), deferredWork: make(chan struct{}, 1), kick: kick, setStatus: setStatus,
 		revocations: make(chan struct{}, 1),
 	}
+}
+
+// newWatcher returns a watcher that remembers an interrupted rsync across restarts.
+func newWatcher(o Options) *source.Watcher {
+	var incoming source.Incoming
+	if err := durable.Load(o.StateDir, durable.Incoming, &incoming); err != nil {
+		o.Log.Warn("cannot load the state of rsync transfers", "error", err)
+	}
+
+	save := func(incoming source.Incoming) {
+		if err := durable.Save(o.StateDir, durable.Incoming, incoming); err != nil {
+			o.Log.Warn("cannot save the state of rsync transfers", "error", err)
+		}
+	}
+	return source.New(source.Options{Root: o.ConfigDir, Quiet: o.SourceQuiet, Mode: o.SourceMode, Log: o.Log, Save: save, Incoming: incoming})
 }
 
 // Run follows the directory until ctx ends.
