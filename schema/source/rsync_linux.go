@@ -178,9 +178,25 @@ func exitOfRsync(process *os.File) (isRunning, isInterrupted bool) {
 	if unix.IoctlPidfdInfo(int(process.Fd()), &info) != nil {
 		return false, false
 	}
-	if info.Mask&unix.PIDFD_INFO_EXIT == 0 {
-		return true, false
+
+	status, hasEnded := int(info.Exit_code), info.Mask&unix.PIDFD_INFO_EXIT != 0
+	if !hasEnded {
+		status, hasEnded = zombieStatus(int(info.Pid))
+	}
+	return !hasEnded, hasEnded && !slices.Contains([]int{0, 23, 24, 25}, unix.WaitStatus(status).ExitStatus())
+}
+
+// zombieStatus returns the wait status of an rsync that has ended, while its parent has not asked for it. Some inits take seconds.
+func zombieStatus(pid int) (status int, isZombie bool) {
+	const exitCodeField = 52 - 4 // proc_pid_stat(5), after the state
+
+	stat, _ := os.ReadFile(path.Join("/proc", strconv.Itoa(pid), "stat"))
+	_, rest, _ := strings.Cut(string(stat), " (rsync) Z ")
+	fields := strings.Fields(rest)
+	if len(fields) <= exitCodeField {
+		return 0, false
 	}
 
-	return false, !slices.Contains([]int{0, 23, 24, 25}, unix.WaitStatus(info.Exit_code).ExitStatus())
+	status, err := strconv.Atoi(fields[exitCodeField])
+	return status, err == nil
 }

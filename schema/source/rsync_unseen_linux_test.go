@@ -197,3 +197,13 @@ func TestPushEndsAnInterruptedRsync(t *testing.T) {
 	must(t, os.Remove(filepath.Join(p.root, PushReady)))
 	waitForFiles(t, w, halfRenamed)
 }
+
+func TestStatusOfAnRsyncThatNobodyWaitsFor(t *testing.T) {
+	needRsync(t)
+	pid := startGroup(t, exec.Command("rsync", "--no-such-option"))
+
+	until(t, "the exit code of a syntax error", func() bool {
+		status, isZombie := zombieStatus(pid)
+		return isZombie && syscall.WaitStatus(status).ExitStatus() == 1
+	})
+}
