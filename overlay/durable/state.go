@@ -64,6 +64,8 @@ const (
 	Guard Name = "guard.json"
 	// Incoming has the signs that an rsync to the directory of documents is unfinished.
 	Incoming Name = "incoming.json"
+	// DanglingLinks has the symbolic links of Documents that lead nowhere.
+	DanglingLinks Name = "dangling-links.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -72,7 +74,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served, NodeNames, Firewall, FirewallPods, ProjectData, Guard, Incoming,
+		Served, NodeNames, Firewall, FirewallPods, ProjectData, Guard, Incoming, DanglingLinks,
 	}
 }
 
@@ -81,14 +83,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 12
+const version = 13
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case Incoming:
+	case DanglingLinks:
 		return version
+	case Incoming:
+		return 12
 	case FirewallPods:
 		return 11
 	case Guard:

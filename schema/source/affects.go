@@ -23,7 +23,7 @@ func Affects(root, name string) bool {
 		return false
 	}
 
-	s := &scan{resolved: resolved, folders: make(map[string]folder), names: make(map[string]bool)}
+	s := &scan{resolved: resolved, top: resolved, folders: make(map[string]folder), names: make(map[string]bool)}
 	dir, _, err := s.openRoot()
 	if err != nil {
 		return false

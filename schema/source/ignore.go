@@ -125,13 +125,13 @@ func trimPattern(line string, isSpace func(rune) bool) string {
 // readIgnoreFile reads the patterns, and records the file as an entry, so that a
 // change of it is a change of the tree.
 func (w *walker) readIgnoreFile() error {
-	info, err := w.root.Stat(ignoreFile)
+	info, err := w.root.Stat(w.scan.belowTop(ignoreFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return walkError(ignoreFile, err)
 	}
-	content, err := readSmall(w.scan.resolved, ignoreFile, 1<<20)
+	content, err := readSmall(w.scan.top, w.scan.belowTop(ignoreFile), 1<<20)
 	if err != nil {
 		return walkError(ignoreFile, err)
 	}

@@ -26,6 +26,7 @@ type reader struct {
 	reads int // files opened so far
 	// awaitsWriters makes a read fail with errOpen while a changed document is open for writing.
 	awaitsWriters bool
+	checkLink     LinkCheck // nil except for ReadInClone
 }
 
 // cached is a file that was read. Trees share its path and content, so that two
@@ -42,7 +43,7 @@ func newReader() *reader { return &reader{cache: make(map[string]cached)} }
 
 // snapshot scans the directory and reads its files.
 func (r *reader) snapshot(root string) (Tree, *scan, error) {
-	before := scanRoot(root)
+	before := scanWith(root, r.checkLink)
 	if before.err != nil {
 		return Tree{Warnings: before.warnings, Unsafe: before.unsafe}, before, before.err
 	}
@@ -76,12 +77,14 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 		digest.add(d.path, c.sum)
 	}
 	r.cache = next
-	if after := scanRoot(root); !after.same(s) {
+	if after := scanWith(root, r.checkLink); !after.same(s) {
 		return Tree{}, fmt.Errorf("%w: %s changed while it was read", ErrUnstable, root)
 	}
 	tree.Digest = digest.String()
 	tree.Warnings = s.warnings
 	tree.Unsafe = s.unsafe
+	tree.Shared = s.shared
+	tree.Dangling = s.dangling
 	tree.Revision = cmp.Or(s.revision, tree.Digest)
 	if s.revision == s.git.hash {
 		tree.Branch = s.git.branch

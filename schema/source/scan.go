@@ -19,6 +19,7 @@ import (
 // scan is the state of the directory at one moment, without file contents.
 type scan struct {
 	resolved string
+	top      string // the real path beneath which links may lead: resolved, or the clone for ReadInClone
 	rootID   id
 	linked   bool // a symbolic link is on the path of the root
 	entries  []entry
@@ -32,6 +33,10 @@ type scan struct {
 	revision string // from a link, a file or git; "" if there is none
 	err      error  // ErrMissing, ErrEmpty, ErrUnstable, ErrRefused
 
+	checkLink LinkCheck // nil except for ReadInClone
+	shared    []string  // see Tree
+	dangling  []string  // see Tree
+
 	folders map[string]folder // to watch, by real path
 	names   map[string]bool   // real paths outside of the tree whose events matter
 
@@ -44,7 +49,7 @@ type scan struct {
 // document is a file to read.
 type document struct {
 	path  string // in the tree
-	real  string // below the root, without symbolic links
+	real  string // below the top, without symbolic links
 	stamp stamp
 }
 
@@ -58,8 +63,11 @@ type folder struct {
 
 // scanRoot resolves the root and walks it. Errors are in the err field of the
 // result. It has the folders to watch even then.
-func scanRoot(root string) *scan {
-	s := &scan{folders: make(map[string]folder), names: make(map[string]bool)}
+func scanRoot(root string) *scan { return scanWith(root, nil) }
+
+// scanWith is scanRoot, or its counterpart for ReadInClone if checkLink is not nil.
+func scanWith(root string, checkLink LinkCheck) *scan {
+	s := &scan{checkLink: checkLink, folders: make(map[string]folder), names: make(map[string]bool)}
 	abs, err := filepath.Abs(root)
 	if err != nil {
 		s.err = fmt.Errorf("%w: %s: %w", ErrMissing, root, err)
@@ -79,6 +87,10 @@ func scanRoot(root string) *scan {
 		return s
 	}
 	s.resolved = resolved
+	s.top = resolved
+	if checkLink != nil {
+		s.top = findClone(resolved)
+	}
 	s.notePush()
 	s.err = walk(s)
 	s.notePush()
@@ -157,9 +169,9 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// openRoot opens the resolved root. Files are opened only beneath it.
+// openRoot opens the top. Files are opened only beneath it.
 func (s *scan) openRoot() (*os.Root, stamp, error) {
-	root, err := os.OpenRoot(s.resolved)
+	root, err := os.OpenRoot(s.top)
 	if err != nil {
 		return nil, stamp{}, err
 	}

@@ -36,7 +36,8 @@ type Snapshot struct {
 func (s Snapshot) same(o Snapshot) bool {
 	return s.State == o.State && s.Problem == o.Problem &&
 		s.Polling == o.Polling && s.PollReason == o.PollReason && s.Tree.SameVersion(o.Tree) &&
-		slices.Equal(s.Tree.Warnings, o.Tree.Warnings) && slices.Equal(s.Tree.Unsafe, o.Tree.Unsafe)
+		slices.Equal(s.Tree.Warnings, o.Tree.Warnings) && slices.Equal(s.Tree.Unsafe, o.Tree.Unsafe) &&
+		slices.Equal(s.Tree.Dangling, o.Tree.Dangling)
 }
 
 // stateOf returns the state for an error of a scan.

@@ -62,6 +62,10 @@ type Tree struct {
 	// Unsafe are the errors about restrictions in files that are not read. Like those of schema.Config.Unsafe, they fail
 	// checks and reject no tree. They are not saved.
 	Unsafe schema.Diagnostics `json:"-"`
+	// Dangling are the symbolic links that lead nowhere and are skipped, as "NAME -> TARGET".
+	Dangling []string `json:"-"`
+	// Shared are the targets of the links that ReadInClone has followed out of the root, relative to the top of the clone.
+	Shared []string `json:"-"`
 }
 
 // Label returns the revision in a short form, with the branch if there is one:
@@ -87,8 +91,9 @@ const readAttempts = 5
 // Read does not wait for a quiet period and ignores locks of other tools. Checks of
 // a private checkout need neither, and a git hook runs while git holds its lock.
 // With an error, the tree has at most Warnings and Unsafe.
-func Read(root string) (Tree, error) {
-	r := newReader()
+func Read(root string) (Tree, error) { return newReader().readStable(root) }
+
+func (r *reader) readStable(root string) (Tree, error) {
 	var err error
 	for range readAttempts {
 		var tree Tree

@@ -15,7 +15,7 @@ import (
 )
 
 // walker records the entries of a tree in a scan. It opens everything beneath the
-// root, so that symbolic links cannot lead out of it.
+// top, so that symbolic links cannot lead out of it.
 type walker struct {
 	root    *os.Root
 	scan    *scan
@@ -38,13 +38,13 @@ func walk(s *scan) error {
 	if err := w.readIgnoreFile(); err != nil {
 		return err
 	}
-	err = w.folder(".", ".")
+	err = w.folder(".", s.belowTop("."))
 	slices.SortFunc(s.files, func(a, b document) int { return strings.Compare(a.path, b.path) })
 	return cmp.Or(err, checkDistinct(s.files))
 }
 
 // folder records a folder. name is its path in the tree; real is its path below
-// the root without symbolic links.
+// the top without symbolic links.
 func (w *walker) folder(name, real string) error {
 	dir, err := w.root.OpenRoot(real)
 	if err != nil {
@@ -64,7 +64,7 @@ func (w *walker) folder(name, real string) error {
 	if err := w.scan.add(entry{path: name, stamp: st}); err != nil {
 		return err
 	}
-	w.scan.folders[path.Join(w.scan.resolved, real)] = folder{st.id, true}
+	w.scan.folders[path.Join(w.scan.top, real)] = folder{st.id, true}
 	return w.list(dir, name, real)
 }
 
@@ -144,10 +144,10 @@ func (w *walker) inode(name, real string, st stamp) error {
 	return w.scan.add(entry{path: name, stamp: st})
 }
 
-// link follows a symbolic link, whose target must be inside the root. It records
+// link follows a symbolic link, whose target must be below the top. It records
 // every link on the way, because ConfigMap volumes replace one in the middle.
 func (w *walker) link(name, real string) error {
-	end, lookups, err := resolve(path.Join(w.scan.resolved, path.Dir(real)), path.Base(real))
+	end, lookups, err := resolve(path.Join(w.scan.top, path.Dir(real)), path.Base(real))
 	w.scan.watchLookups(lookups)
 	for _, step := range lookups {
 		if err := w.scan.add(entry{path: name, target: step.link, stamp: step.stamp}); err != nil {
@@ -160,22 +160,30 @@ func (w *walker) link(name, real string) error {
 	target := lookups[0].link
 	leadsNowhere := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)
 	if leadsNowhere && !isDocument(name) {
-		// It may have been a folder of documents.
-		w.scan.warn(name, 0, "this symbolic link to %.80q leads nowhere, and is skipped; %s", target, entryRemedy)
+		w.skipDangling(name, target)
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: symbolic link to %s: %w; %s", ErrRefused, name, target, rootCause(err), entryRemedy)
 	}
 
-	inside, ok := relativeTo(w.scan.resolved, end)
+	inside, ok := relativeTo(w.scan.top, end)
 	if !ok && !isDocument(name) && !namesFolder(end) {
 		w.skipFile(document{path: name})
 		return nil
 	}
+	if !ok && w.scan.top != w.scan.resolved {
+		return refuseEntry(name, "symbolic link out of the clone, to "+target)
+	}
 	if !ok {
 		return refuseEntry(name, "symbolic link out of the root, to "+target)
 	}
+	if _, isInRoot := relativeTo(w.scan.resolved, end); !isInRoot {
+		if err := w.share(name, real, inside); err != nil {
+			return err
+		}
+	}
+
 	info, err := w.root.Lstat(inside)
 	if err != nil {
 		return walkError(name, err)

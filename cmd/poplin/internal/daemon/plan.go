@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,7 @@ func (d *Daemon) Plan(ctx context.Context, tree *api.Tree) (api.Plan, error) {
 	}
 	plan, err := d.planTree(ctx, api.Tree{Revision: read.Label(), Digest: read.Digest, Files: read.Files})
 	plan.Errors = slices.Concat(plan.Errors, read.Unsafe)
+	plan.HeldBack = cmp.Or(plan.HeldBack, d.documents.CheckLinks(read).String())
 	return plan, err
 }
 

@@ -43,9 +43,12 @@ type Follower struct {
 	unsaved        *source.Tree
 	fallback       fallback
 	upToDate       bool // a tree of the source was accepted since the start
+	linksUnknown   bool // the restored copy is from a release that did not save its dangling links
 
 	writeMu sync.Mutex  // held while the copy is written; locked before mu
 	written source.Tree // the last good copy on disk; guarded by writeMu
+	// writtenLinks are the dangling links on disk, or nil if that file is missing; guarded by writeMu
+	writtenLinks []string
 }
 
 // heldRevision is a revision that waits for an acknowledgement.
@@ -89,7 +92,9 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 	}
 
 	next := &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now(), Offered: started}
-	switch decision := f.decide(next); {
+	decision := f.decide(next)
+	decision.HeldBack = append(f.checkLinks(tree), decision.HeldBack...)
+	switch {
 	case len(decision.Errors) > 0:
 		f.reject(tree, append(decision.Errors, diagnostics...))
 	case len(decision.HeldBack) > 0:
@@ -122,14 +127,15 @@ func (f *Follower) handleKnown(s source.Snapshot) (known, changed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.source = s
+	hasNewLinks := len(f.checkLinks(s.Tree)) > 0 // the digest does not cover links
 	switch digest := s.Tree.Digest; {
 	case digest == "":
 		return true, false
-	case f.current != nil && f.current.Digest == digest:
+	case f.current != nil && f.current.Digest == digest && !hasNewLinks:
 		return true, f.relabel(s.Tree)
-	case f.probation.candidate.revision != nil && f.probation.candidate.revision.Digest == digest:
+	case f.probation.candidate.revision != nil && f.probation.candidate.revision.Digest == digest && !hasNewLinks:
 		return true, f.relabelCandidate(s.Tree)
-	case f.held != nil && f.held.next.Digest == digest:
+	case f.held != nil && f.held.next.Digest == digest && slices.Equal(f.held.tree.Dangling, s.Tree.Dangling):
 		changed = f.held.next.ID != s.Tree.Label()
 		f.held.next, f.held.tree = labelled(f.held.next, s.Tree), s.Tree
 		return true, changed
@@ -197,6 +203,7 @@ func (f *Follower) keep(next *Revision, tree source.Tree) {
 	f.probation = probation{node: f.probation.node}
 	f.copyProblem, f.unsaved, f.upToDate = "", &tree, true
 	f.fallback.tree = tree
+	f.linksUnknown = false
 }
 
 // accept takes a revision that nothing holds back. network is that of its admission.Decision.
@@ -252,7 +259,7 @@ func (f *Follower) acceptHeld(id string) error {
 func (f *Follower) CatchUp(digests []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.held == nil || f.upToDate || f.held.isByHost() {
+	if f.held == nil || f.upToDate || f.held.isByHost() || len(f.checkLinks(f.held.tree)) > 0 {
 		return
 	}
 	same := lists.Count(digests, func(digest string) bool { return digest == f.held.next.Digest })

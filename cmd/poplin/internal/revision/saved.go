@@ -33,6 +33,7 @@ func (f *Follower) Restore() {
 		f.log.Error("cannot read the saved copy of the documents", "error", err)
 		return
 	}
+	tree.Dangling = f.restoreLinks()
 	f.written = tree
 	config, diagnostics := f.parser.ParseSaved(tree.Files)
 	if config == nil {
@@ -64,6 +65,9 @@ func (f *Follower) Save() {
 		if err = durable.Save(f.stateDir, durable.Documents, savedTree(*tree)); err == nil {
 			f.written = *tree
 		}
+	}
+	if err == nil {
+		err = f.saveLinks(tree.Dangling)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
