@@ -77,7 +77,7 @@ func launch(d Directory, lab *Lab) (keeper *child, err error) {
 		}
 	}()
 	lab.Dir = d.Path()
-	if lab.Backend != "" || len(lab.KeyChanges) > 0 {
+	if lab.Backend != "" || len(lab.KeyChanges) > 0 || lab.hasSharedFiles() {
 		if err := lab.override(); err != nil {
 			return nil, err
 		}

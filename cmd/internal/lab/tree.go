@@ -21,6 +21,27 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
+// readSource reads a directory, and follows its links within the git clone. The lab also runs files that git ignores.
+func readSource(dir string) (source.Tree, error) {
+	return source.ReadInClone(dir, func(string, string) error { return nil })
+}
+
+// hasSharedFiles reports whether links lead out of the tree of a host. Its daemon would not follow them, so it needs a copy.
+func (l *Lab) hasSharedFiles() bool {
+	seen := map[string]bool{"": true}
+	for _, h := range l.Hosts {
+		if seen[h.Tree] {
+			continue
+		}
+
+		seen[h.Tree] = true
+		if tree, _ := readSource(h.Tree); len(tree.Shared) > 0 { // the daemon reports an error
+			return true
+		}
+	}
+	return false
+}
+
 // readTree reads a directory of documents. It returns an empty Config for an
 // empty directory, because documents may come later, and an *api.InvalidError
 // for invalid documents.
@@ -28,7 +49,7 @@ func readTree(dir string) (*schema.Config, error) {
 	if dir == "" {
 		return &schema.Config{}, nil
 	}
-	tree, err := source.Read(dir)
+	tree, err := readSource(dir)
 	if errors.Is(err, source.ErrEmpty) {
 		return &schema.Config{}, nil
 	}
@@ -64,7 +85,7 @@ func (l *Lab) override() error {
 
 // copyTree copies the documents of a tree with the lab's backend and keys.
 func (l *Lab) copyTree(from, to string) error {
-	tree, err := source.Read(from)
+	tree, err := readSource(from)
 	if err != nil && !errors.Is(err, source.ErrEmpty) {
 		return err
 	}

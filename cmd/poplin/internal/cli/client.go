@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,13 +14,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clients"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
-	"github.com/poplin-net/poplin/schema/source"
 )
 
 const endpointUsage = "where the client reaches its node (default: the address of the Node, and the port of the Cluster)"
@@ -154,7 +155,7 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 		return err
 	}
 
-	if err := f.writeClient(c.OutOrStdout(), dir, document, output); err != nil {
+	if err := f.writeClient(c.Context(), c.OutOrStdout(), dir, document, output); err != nil {
 		return exit.With(exit.Runtime, err)
 	}
 	f.writeNextSteps(c.ErrOrStderr(), config, filepath.Join(dir, document.Path))
@@ -254,7 +255,7 @@ func (f *clientFlags) show(c *cobra.Command, args []string) error {
 }
 
 // writeClient creates the document, and prints or saves the output. If either fails, no document stays.
-func (f *clientFlags) writeClient(out io.Writer, dir string, document schema.File, output string) error {
+func (f *clientFlags) writeClient(ctx context.Context, out io.Writer, dir string, document schema.File, output string) error {
 	path := filepath.Join(dir, document.Path)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -263,7 +264,7 @@ func (f *clientFlags) writeClient(out io.Writer, dir string, document schema.Fil
 		return err
 	}
 
-	tree, err := source.Read(dir)
+	tree, err := clone.Read(ctx, dir)
 	if err == nil && !slices.ContainsFunc(tree.Files, func(f schema.File) bool { return bytes.Equal(f.Content, document.Content) }) {
 		err = fmt.Errorf("nothing was written, because nodes would not read %s; see .poplinignore", path)
 	}

@@ -236,7 +236,7 @@ func TestValidateInAClone(t *testing.T) {
 
 	for script, want := range map[string]string{
 		"touch new.yaml":                         "git does not track this file",
-		"mv sub .sub; ln -s .sub sub; " + commit: "'flux push artifact' skips it",
+		"mv sub .sub; ln -s .sub sub; " + commit: "0 errors, 0 warnings",
 	} {
 		dir := documents(t, podDocument)
 		setup := exec.Command("sh", "-ec", "unset GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE; git init -q; "+commit+"; "+script)

@@ -35,7 +35,6 @@ const (
 	isIgnored   = "git ignores this file, so hosts do not get it; run 'git add --force', or list it in " + ignoreFile
 	isInLFS     = "hosts get a pointer of Git LFS from git, not this file; run 'git lfs untrack' and 'git add --renormalize'"
 	isFiltered  = "hosts get this file as git stores it, after the filter %.40q; remove the filter from .gitattributes if it changes the file"
-	isLink      = "hosts get this symbolic link from git, but 'flux push artifact' skips it; with Flux, replace it by its target"
 	isMerged    = "git has this name twice, in different case; hosts get two files, but this file system has only one; rename one"
 	leavesTree  = "this symbolic link is absolute or passes outside of the tree, so it leads elsewhere on hosts; " +
 		"make it relative, and keep it inside"
@@ -67,7 +66,12 @@ func compare(ctx context.Context, tree source.Tree) *comparison {
 	defer cancel()
 
 	repo := repository{dir: tree.Resolved}
-	c := &comparison{dir: repo.dir, index: repo.index(ctx)}
+	prefix := "."
+	if len(tree.Shared) > 0 {
+		repo.dir, prefix = repo.locate(ctx)
+	}
+
+	c := &comparison{dir: repo.dir, prefix: prefix, index: repo.index(ctx)}
 	c.found, c.untracked, c.ends = map[finding]bool{}, map[string]bool{}, map[string]string{}
 	if len(c.index) == 0 {
 		return c
@@ -75,10 +79,16 @@ func compare(ctx context.Context, tree source.Tree) *comparison {
 
 	documents := make(map[string][]byte)
 	for _, file := range tree.Files {
-		c.ends[file.Path] = c.follow(file.Path)
+		c.ends[file.Path] = c.follow(path.Join(prefix, file.Path))
 		documents[c.ends[file.Path]] = file.Content
 	}
-	c.follow(ignoreFile)
+	c.follow(path.Join(prefix, ignoreFile))
+
+	// Hosts get no other part of the clone.
+	delivered := append([]string{prefix}, tree.Shared...)
+	maps.DeleteFunc(c.index, func(name string, _ entry) bool {
+		return !slices.ContainsFunc(delivered, func(folder string) bool { return isBelow(name, folder) })
+	})
 	c.findMerged()
 
 	ignored := repo.ignored(ctx, slices.Collect(maps.Keys(c.untracked)))
@@ -109,7 +119,8 @@ func compare(ctx context.Context, tree source.Tree) *comparison {
 
 // comparison collects the differences between a directory and git's index.
 type comparison struct {
-	dir       string
+	dir       string // the tree, or the clone if links leave the tree
+	prefix    string // the tree in dir
 	index     map[string]entry
 	found     map[finding]bool
 	untracked map[string]bool
@@ -166,8 +177,7 @@ func (c *comparison) follow(name string) string {
 			continue
 		}
 
-		_, tracked := c.index[next]
-		if !tracked {
+		if _, tracked := c.index[next]; !tracked {
 			c.untracked[next] = true
 		}
 
@@ -178,8 +188,6 @@ func (c *comparison) follow(name string) string {
 		case path.IsAbs(target):
 			c.add(next, leavesTree)
 			return ""
-		case tracked:
-			c.add(next, isLink)
 		}
 
 		link = next
@@ -201,9 +209,10 @@ func (c *comparison) diagnostics() schema.Diagnostics {
 			continue
 		}
 
+		name, _ := filepath.Rel(c.prefix, f.name) // both are relative
 		listed[f.message] = append(listed[f.message], len(out))
 		out = append(out, schema.Diagnostic{
-			Severity: schema.Warning, File: schema.Printable(f.name), Width: 1, Message: f.message, Advisory: true,
+			Severity: schema.Warning, File: schema.Printable(name), Width: 1, Message: f.message, Advisory: true,
 		})
 	}
 	return out

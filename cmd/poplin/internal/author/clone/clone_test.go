@@ -43,7 +43,7 @@ func newClone(t *testing.T, script string) source.Tree {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
-	tree, err := source.Read(filepath.Join(dir, "net"))
+	tree, err := Read(t.Context(), filepath.Join(dir, "net"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,6 +55,7 @@ func TestWarnings(t *testing.T) {
 		return schema.Diagnostic{Severity: schema.Warning, File: file, Width: 1, Message: message, Advisory: true}
 	}
 	list := func(all ...schema.Diagnostic) schema.Diagnostics { return all }
+	const shared = "mkdir ../c; touch ../c/b.yaml; ln -s ../c; commit"
 	const lfs = "echo '*.png filter=lfs\nb.yaml filter=lfs' >../.gitattributes; touch b.yaml c.png ../d.png; commit"
 
 	for script, want := range map[string]schema.Diagnostics{
@@ -72,15 +73,21 @@ func TestWarnings(t *testing.T) {
 		"git init -q d; touch d/b.yaml":                        list(advice("d/b.yaml", isUntracked)),
 		"echo '*b.yaml' >../.gitignore; >:b.yaml; >c.yaml":     list(advice(":b.yaml", isIgnored), advice("c.yaml", isUntracked)),
 		"submodule shared x.yaml":                              list(advice("shared", isSubmodule)),
-		"submodule .s x.yaml; ln -s .s/x.yaml .; commit":       list(advice(".s", isSubmodule), advice("x.yaml", isLink)),
+		"submodule .s x.yaml; ln -s .s/x.yaml .; commit":       list(advice(".s", isSubmodule)),
 		"submodule theme style.css":                            list(advice("theme", isSubmodule)),
 		"submodule shared x.yaml; rm -rf shared/* shared/.g*":  list(advice("shared", isSubmodule)),
-		"ln -s a.yaml b.yaml; commit":                          list(advice("b.yaml", isLink)),
+		"ln -s a.yaml b.yaml; commit":                          nil,
 		"ln -s a.yaml b.yaml":                                  list(advice("b.yaml", isUntracked)),
-		"mkdir .d; >.d/b.yaml; >.d/c.yaml; ln -s .d d; commit": list(advice("d", isLink)),
-		"ln -s b.txt b.yaml; commit; >b.txt":                   list(advice("b.txt", isUntracked), advice("b.yaml", isLink)),
+		"mkdir .d; >.d/b.yaml; >.d/c.yaml; ln -s .d d; commit": nil,
+		"ln -s b.txt b.yaml; commit; >b.txt":                   list(advice("b.txt", isUntracked)),
 		"ln -s $PWD/a.yaml b.yaml; commit":                     list(advice("b.yaml", leavesTree)),
-		"ln -s ../net/a.yaml b.yaml; commit":                   list(advice("b.yaml", isLink), advice("b.yaml", leavesTree)),
+		"ln -s ../net/a.yaml b.yaml; commit":                   list(advice("b.yaml", leavesTree)),
+
+		shared:                                                nil,
+		shared + "; submodule ../other x.yaml":                nil,
+		shared + "; touch ../c/new.yaml":                      list(advice("../c/new.yaml", isUntracked)),
+		shared + "; submodule ../c/sub x.yaml":                list(advice("../c/sub", isSubmodule)),
+		shared + "; >../c/i.yaml; echo i.yaml >../.gitignore": list(advice("../c/i.yaml", isIgnored)),
 
 		lfs:                            list(advice("b.yaml", isInLFS), advice("c.png", isInLFS)),
 		lfs + "; echo content >b.yaml": list(advice("b.yaml", isInLFS), advice("c.png", isInLFS)),

@@ -19,6 +19,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/source"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
@@ -38,15 +39,27 @@ type WorkTree struct {
 	ignored   map[string]bool // files and directories
 	lacksMode bool            // the file system has no executable bit
 	isSHA256  bool
+	shared    sharing
 }
 
-// OpenWorkTree asks git about a directory.
+// OpenWorkTree asks git about a directory. A link that leaves it for another part of the clone counts as a copy of its target.
 func OpenWorkTree(ctx context.Context, dir string) *WorkTree {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 
+	w := openUnshared(ctx, dir)
+	w.findShared(ctx)
+	return w
+}
+
+// openUnshared is OpenWorkTree for a directory that no link may leave.
+func openUnshared(ctx context.Context, dir string) *WorkTree {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
 	repo := repository{dir: dir}
-	w := &WorkTree{dir: dir, index: repo.index(ctx), ignored: map[string]bool{}}
+	w := &WorkTree{dir: dir, index: map[string]entry{}, ignored: map[string]bool{}}
+	maps.Copy(w.index, repo.index(ctx))
 	if len(w.index) == 0 && !repo.mayTrack(ctx) {
 		return w
 	}
@@ -66,6 +79,10 @@ func OpenWorkTree(ctx context.Context, dir string) *WorkTree {
 
 // Omits reports whether no commit has a relative path, because git ignores it or it is in a submodule.
 func (w *WorkTree) Omits(name string) bool {
+	if w.shared.has(name) {
+		return w.shared.whole.Omits(w.shared.inClone(name))
+	}
+
 	for ; name != "."; name = path.Dir(name) {
 		if w.ignored[name] || w.index[name].mode == submoduleMode || path.Base(name) == ".git" {
 			return true
@@ -80,7 +97,14 @@ func (w *WorkTree) Ignored(ctx context.Context, names []string) map[string]bool 
 	defer cancel()
 
 	untracked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return w.index[name].mode != "" })
-	return repository{dir: w.dir}.ignored(ctx, untracked)
+	ignored := map[string]bool{}
+	maps.Copy(ignored, repository{dir: w.dir}.ignored(ctx, slices.DeleteFunc(slices.Clone(untracked), w.shared.has)))
+
+	// git refuses a path that leads through a link.
+	for _, name := range lists.Filter(untracked, w.shared.has) {
+		ignored[name] = w.Omits(name)
+	}
+	return ignored
 }
 
 // IgnoredNames returns the files that git ignores, and the directories of which it ignores everything. They are sorted.
@@ -184,19 +208,29 @@ func (w *WorkTree) Names(root string) (names []string, err error) {
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 			return nil
 		case err != nil:
-		case d.IsDir() && w.Omits(name):
+		case d.IsDir() && (w.shared.has(name) || w.Omits(name)):
 			return fs.SkipDir
-		case w.Omits(name):
+		case w.shared.has(name), w.Omits(name):
 		case d.Type() == fs.ModeSymlink, d.Type().IsRegular():
 			names = append(names, name)
 		}
 		return err
 	})
-	return names, err
+
+	for _, name := range slices.Sorted(maps.Keys(w.shared.origins)) {
+		if isBelow(name, root) {
+			names = append(names, name)
+		}
+	}
+	return names, cmp.Or(err, w.shared.err)
 }
 
 // Target implements deploy.Tree.
 func (w *WorkTree) Target(name string) (string, error) {
+	if w.shared.has(name) {
+		return w.shared.whole.Target(w.shared.origins[name])
+	}
+
 	file := filepath.Join(w.dir, name)
 	if info, err := os.Lstat(file); err == nil && info.Mode().Type() == fs.ModeSymlink && !w.Omits(name) {
 		return os.Readlink(file)

@@ -42,7 +42,29 @@ func blobReader(ctx context.Context, dir string) func(id string) (string, error)
 	return func(id string) (string, error) { return Git(ctx, dir, "cat-file", "blob", id) }
 }
 
+// readCommit returns the files that hosts get from a commit for a directory.
 func readCommit(ctx context.Context, dir, commit string) (commitTree, error) {
+	c, err := listCommit(ctx, dir, commit)
+	hasLinks := slices.ContainsFunc(slices.Collect(maps.Values(c.files)), func(e entry) bool { return e.mode == linkMode })
+	if err != nil || !hasLinks {
+		return c, err
+	}
+
+	top, prefix := repository{dir}.locate(ctx)
+	whole, err := listCommit(ctx, top, commit)
+	if err != nil || prefix == "." {
+		return c, err
+	}
+
+	origins, err := deploy.Synced(whole, prefix)
+	clear(c.files)
+	for name, origin := range origins {
+		c.files[name] = whole.files[origin]
+	}
+	return c, err
+}
+
+func listCommit(ctx context.Context, dir, commit string) (commitTree, error) {
 	c := commitTree{files: map[string]entry{}, readBlob: blobReader(ctx, dir)}
 
 	listing, err := Git(ctx, dir, "ls-tree", "-r", "-z", commit)
@@ -57,7 +79,7 @@ func readCommit(ctx context.Context, dir, commit string) (commitTree, error) {
 
 // Names implements deploy.Tree.
 func (c commitTree) Names(root string) ([]string, error) {
-	isOutside := func(name string) bool { return root != "." && name != root && !strings.HasPrefix(name, root+"/") }
+	isOutside := func(name string) bool { return !isBelow(name, root) }
 	names := slices.DeleteFunc(slices.Collect(maps.Keys(c.files)), isOutside)
 
 	slices.Sort(names)

@@ -66,7 +66,7 @@ func CheckProjects(ctx context.Context, tree source.Tree, projects []*schema.Pro
 // projectChecker checks the files of one Project. Their names are relative to its path.
 type projectChecker struct {
 	project *schema.Project
-	root    *os.Root // of the tree
+	root    fs.FS // the tree; work.Resolve keeps paths from leaving it
 	work    *clone.WorkTree
 	// profiles are the active ones. "*" stands for all.
 	profiles []string
@@ -164,12 +164,7 @@ func (c *projectChecker) check(treeDir string) {
 		return
 	}
 
-	if c.root, err = os.OpenRoot(treeDir); err != nil {
-		c.refuse(c.field("spec.path"), "%v", err)
-		return
-	}
-	defer c.root.Close()
-
+	c.root = os.DirFS(treeDir)
 	files := c.composeFiles()
 	if len(files) == 0 {
 		c.refuse(c.field("spec.path"), "%s has no compose.yaml or docker-compose.yml for hosts; commit one, or set spec.files", p.Path)
@@ -194,8 +189,8 @@ func (c *projectChecker) isCommitted(name string) bool {
 	dir, _ := c.work.Resolve(c.project.Path) // check has reported the error
 	name = path.Join(dir, name)
 
-	info, err := c.root.Lstat(name)
-	return err == nil && !info.IsDir() && !c.work.Omits(name) && !hasOtherCase(c.root.FS(), name)
+	info, err := fs.Lstat(c.root, name)
+	return err == nil && !info.IsDir() && !c.work.Omits(name) && !hasOtherCase(c.root, name)
 }
 
 // checkNames refuses the entries of a field that name no service.

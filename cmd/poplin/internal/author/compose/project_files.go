@@ -94,8 +94,8 @@ func (c *projectChecker) content(file string) ([]byte, error) {
 		return nil, err
 	}
 
-	switch content, err := readLimited(c.root.FS(), file); {
-	case errors.Is(err, errMissing), hasOtherCase(c.root.FS(), file):
+	switch content, err := readLimited(c.root, file); {
+	case errors.Is(err, errMissing), hasOtherCase(c.root, file):
 		return nil, errMissing
 	case c.work.Omits(file):
 		return nil, errors.New(isOmitted)

@@ -7,11 +7,13 @@ import (
 	"iter"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -63,7 +65,7 @@ func (b *Base) read(ctx context.Context, name, dir string) (source.Tree, error) 
 	case isDir && err == nil:
 		return source.Tree{}, fmt.Errorf("it is both a directory and a commit; write ./%s or %[1]s^0", name)
 	case isDir:
-		return source.Read(name)
+		return clone.Read(ctx, name)
 	case errors.Is(err, errGitSaysNo) && isShallow(ctx, dir):
 		return source.Tree{}, errors.New("there is no such directory or commit; the clone is shallow, so try `git fetch --unshallow`")
 	case errors.Is(err, errGitSaysNo):
@@ -80,9 +82,20 @@ func (b *Base) readCommit(ctx context.Context, name, commit, dir string) (source
 		return source.Tree{}, err
 	}
 
+	// A commit that changes only a shared file changes the documents, too.
+	paths := []string{"--", "."}
+	if path != "" {
+		tree, _ := clone.Read(ctx, dir) // the caller reports the error
+		paths = append(paths, lists.Map(tree.Shared, func(target string) string { return ":(top,literal)" + target })...)
+	}
+	revList := func(args ...string) string {
+		commits, _ := git(ctx, dir, slices.Concat([]string{"rev-list"}, args, paths)...)
+		return commits
+	}
+
 	b.earlier = func(yield func(source.Tree, error) bool) {
 		// The first of these has the same documents as the base. Without them, the base is as good.
-		earlier, _ := git(ctx, dir, "rev-list", "--first-parent", fmt.Sprint("--max-count=", maxAncestors+1), commit, "--", ".")
+		earlier := revList("--first-parent", fmt.Sprint("--max-count=", maxAncestors+1), commit)
 		for i, id := range strings.Fields(earlier) {
 			if i > 0 && !yield(gitsync.ReadCommit(ctx, gitDir, id, path)) {
 				return
@@ -92,7 +105,7 @@ func (b *Base) readCommit(ctx context.Context, name, commit, dir string) (source
 
 	// A shallow clone cannot tell which commits two branches share.
 	if !isShallow(ctx, dir) {
-		if lacking, _ := git(ctx, dir, "rev-list", "--max-count=1", "HEAD.."+commit, "--", "."); lacking != "" {
+		if revList("--max-count=1", "HEAD.."+commit) != "" {
 			b.notes = append(b.notes, name+" has commits that the checkout lacks, so the plan undoes them; merge or rebase first")
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -97,6 +98,10 @@ func (c *Change) addLines(file string, lines ...string) error {
 
 // read returns nil for a missing file.
 func (c *Change) read(name string) ([]byte, error) {
+	if _, err := clone.EditPath(c.Dir, name); err != nil {
+		return nil, err
+	}
+
 	root, err := os.OpenRoot(c.Dir)
 	if err != nil {
 		return nil, err
@@ -171,9 +176,13 @@ func (e edit) apply(root *os.Root) (verb string, err error) {
 	return "Extended", e.put(root, e.content)
 }
 
-// put replaces a file as a whole, so that a full disk does not cut it short.
+// put replaces a file or the target of a link as a whole, so that a full disk does not cut it short.
 func (e edit) put(root *os.Root, content []byte) error {
-	name := e.path
+	name, err := clone.EditPath(root.Name(), e.path)
+	if err != nil {
+		return err
+	}
+
 	mode := fs.FileMode(0o644)
 	if e.isPrivate {
 		mode = 0o600

@@ -19,7 +19,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
-	"github.com/poplin-net/poplin/schema/source"
 )
 
 // composeFolder is where copies of compose files go.
@@ -165,7 +164,7 @@ func (w *siteWriter) copyFiles(l location, data []string) error {
 
 // hideFromNodes lists the project in .poplinignore, or nodes would read its files as documents.
 func (w *siteWriter) hideFromNodes(l location) error {
-	tree, err := source.Read(w.Dir)
+	tree, err := clone.Read(context.Background(), w.Dir)
 	if err != nil {
 		return err
 	}

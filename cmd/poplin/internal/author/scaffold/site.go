@@ -140,7 +140,7 @@ func (w *siteWriter) checkNames() error {
 
 // ReadDocuments returns the documents of a directory. It leaves out compose files and the like, which .poplinignore may still lack.
 func ReadDocuments(dir string) ([]schema.File, *schema.Config, error) {
-	tree, err := source.Read(dir)
+	tree, err := clone.Read(context.Background(), dir)
 	if err != nil && !errors.Is(err, source.ErrEmpty) {
 		return nil, nil, err
 	}
@@ -324,7 +324,7 @@ func (w *siteWriter) check(ctx context.Context) error {
 		return err
 	}
 
-	tree, err := source.Read(w.Dir)
+	tree, err := clone.Read(ctx, w.Dir)
 	if err != nil {
 		return err
 	}

@@ -114,7 +114,7 @@ func (u *updater) updateFile(ctx context.Context, p *program, f *file) error {
 		return nil
 	}
 
-	if err := u.write(filepath.Join(u.Dir, f.name), content); err != nil {
+	if err := u.writeOwn(f.name, content); err != nil {
 		return err
 	}
 	if len(added) > 0 {
@@ -141,7 +141,7 @@ func (u *updater) encrypt(ctx context.Context, p *program, name string) error {
 	if err != nil {
 		return fmt.Errorf("cannot encrypt %s: %w", u.New[name], err)
 	}
-	return u.write(filepath.Join(u.Dir, name), content)
+	return u.writeOwn(name, content)
 }
 
 func (u *updater) writeSettings(rules *config) error {
@@ -156,7 +156,15 @@ func (u *updater) writeSettings(rules *config) error {
 	if former, err := readRecipients(u.Dir); err == nil && bytes.Equal(former.text(), u.recipients.text()) {
 		return nil
 	}
-	return u.write(filepath.Join(u.Dir, recipientsFile), u.recipients.text())
+	return u.writeOwn(recipientsFile, u.recipients.text())
+}
+
+// writeOwn writes a file of the directory. It refuses a shared one, which the hosts of other environments could no longer decrypt.
+func (u *updater) writeOwn(name string, content []byte) error {
+	if _, err := clone.EditPath(u.Dir, name); err != nil {
+		return err
+	}
+	return u.write(filepath.Join(u.Dir, name), content)
 }
 
 // write replaces a file as a whole, or the target of a link.

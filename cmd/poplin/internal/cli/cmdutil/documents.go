@@ -46,14 +46,14 @@ func WithoutWarnings(c *cobra.Command, tree source.Tree) api.Tree {
 
 // ReadSource reads the documents below a directory or, if dir is "-", from standard
 // input. An empty directory is no error here: the parser reports what is missing. A
-// directory that source.Read refuses (too large, a link out of it) counts as
+// directory that clone.Read refuses (too large, a link out of the clone) counts as
 // invalid documents. In a git clone, the warnings include what hosts will not get.
 func ReadSource(c *cobra.Command, dir string) (source.Tree, error) {
 	if dir == "-" {
 		return ReadStdin(c.InOrStdin())
 	}
 
-	tree, err := source.Read(dir)
+	tree, err := clone.Read(c.Context(), dir)
 	switch {
 	case err == nil:
 		tree.Warnings = append(tree.Warnings, clone.Warnings(c.Context(), tree)...)

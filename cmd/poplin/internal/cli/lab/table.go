@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -92,6 +93,8 @@ func writeLabHints(out io.Writer, o lab.Options, hosts []lab.HostInfo, config *s
 		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with backend %s", hosts[0].Tree, o.Tree, o.Backend))
 	} else if slices.ContainsFunc(hosts, func(h lab.HostInfo) bool { return h.PrivateKey != "" }) {
 		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with the keys of the lab's hosts", hosts[0].Tree, o.Tree))
+	} else if given, _ := filepath.Abs(o.Tree); o.Tree != "" && hosts[0].Tree != given && o.Trees[hosts[0].Name] == "" {
+		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with its shared files", hosts[0].Tree, o.Tree))
 	} else if o.Tree != "" {
 		hints = append(hints, "edit "+o.Tree+" and watch"+watch)
 	}

@@ -20,12 +20,10 @@ var (
 // WriteAnnotations prints the diagnostics of a directory as commands of GitHub Actions, which shows them at
 // their lines. Each message names its place too, because the log does not, and Gitea shows only the log.
 func WriteAnnotations(w io.Writer, dir string, diagnostics schema.Diagnostics) {
-	prefix := pathInWorkspace(dir)
-
 	for _, d := range diagnostics {
 		properties := []string{"title=Poplin"}
 		if d.File != "" && dir != "-" {
-			d.File = filepath.Join(prefix, d.File)
+			d.File = pathInWorkspace(filepath.Join(dir, d.File))
 			properties = append(properties, "file="+escapeProperty.Replace(d.File))
 		}
 		if d.Line > 0 && dir != "-" {
@@ -36,13 +34,23 @@ func WriteAnnotations(w io.Writer, dir string, diagnostics schema.Diagnostics) {
 	}
 }
 
-// pathInWorkspace returns a directory relative to the root of the job's checkout, or else to the working directory.
-func pathInWorkspace(dir string) string {
-	root, rootErr := filepath.Abs(os.Getenv("GITHUB_WORKSPACE"))
-	full, dirErr := filepath.Abs(dir)
+// pathInWorkspace returns a file relative to the root of the job's checkout, or else to the working directory.
+// It resolves symbolic links, because GitHub knows a shared file only by its own path.
+func pathInWorkspace(file string) string {
+	root, rootErr := realPath(os.Getenv("GITHUB_WORKSPACE"))
+	full, fileErr := realPath(file)
 
-	if relative, err := filepath.Rel(root, full); rootErr == nil && dirErr == nil && err == nil && filepath.IsLocal(relative) {
+	if relative, err := filepath.Rel(root, full); rootErr == nil && fileErr == nil && err == nil && filepath.IsLocal(relative) {
 		return relative
 	}
-	return dir
+	return file
+}
+
+// realPath returns an absolute path, without symbolic links if it exists.
+func realPath(name string) (string, error) {
+	full, err := filepath.Abs(name)
+	if resolved, err := filepath.EvalSymlinks(full); err == nil {
+		full = resolved
+	}
+	return full, err
 }
