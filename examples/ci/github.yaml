@@ -11,7 +11,7 @@ permissions:
   pull-requests: write
 
 env:
-  DOCUMENTS: network # the directory that the hosts follow; . for the whole repository
+  DOCUMENTS: . # the directory that the hosts follow, if it is not the top of the repository
   RELEASE: main # replace it by the tag or commit that your nodes run
 
 jobs:

@@ -6,7 +6,7 @@ poplin:
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
   variables:
-    DOCUMENTS: network # the directory that the hosts follow; . for the whole repository
+    DOCUMENTS: . # the directory that the hosts follow, if it is not the top of the repository
     RELEASE: main # replace it by the tag or commit that your nodes run
     GIT_DEPTH: "0"
   script:

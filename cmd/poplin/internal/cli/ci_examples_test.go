@@ -133,7 +133,9 @@ func TestCIExamplesWithoutComment(t *testing.T) {
 	gitlab := gitlabJob(t)
 
 	inClone(t)
-	sh(t, "git update-ref refs/remotes/origin/main HEAD; "+addPort+"; git commit -qam edit")
+	// The start pages put the documents at the top of the repository.
+	sh(t, "git mv network/* .; git commit -qm move; git update-ref refs/remotes/origin/main HEAD")
+	sh(t, strings.ReplaceAll(addPort, "network/", "")+"; git commit -qam edit")
 
 	gitlab.script = "unset COMMENT_TOKEN\n" + gitlab.script
 	output, comment, err := gitlab.run(t, "")

@@ -29,7 +29,7 @@ import (
 func inClone(t *testing.T) {
 	t.Helper()
 	dir := t.TempDir()
-	must(t, os.CopyFS(filepath.Join(dir, "network"), os.DirFS(filepath.Join(repository, "examples", "ci", "network"))))
+	must(t, os.CopyFS(filepath.Join(dir, "network"), os.DirFS(filepath.Join(repository, "examples", "ci", "documents"))))
 	t.Chdir(dir)
 
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
