@@ -3,10 +3,13 @@ package main
 import (
 	"cmp"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -24,14 +27,19 @@ import (
 
 // TestExamples validates each directory of examples and plans it for each node.
 func TestExamples(t *testing.T) {
-	trees, err := os.ReadDir(filepath.Join("..", "..", "examples"))
-	if err != nil || len(trees) == 0 {
+	// Links may leave a directory only in a clone, and this source tree need not be one.
+	clone := t.TempDir()
+	examples := os.DirFS(filepath.Join("..", "..", "examples"))
+	trees, err := fs.Glob(examples, "*")
+	if err := errors.Join(err, os.CopyFS(clone, examples), os.Mkdir(filepath.Join(clone, ".git"), 0o755)); err != nil || len(trees) == 0 {
 		t.Fatalf("no examples: %v", err)
 	}
-	for _, tree := range trees {
-		t.Run(tree.Name(), func(t *testing.T) {
-			dir := filepath.Join("..", "..", "examples", tree.Name())
-			files, config := loadExample(t, dir)
+
+	// The first of these has no documents, and the second has two clusters.
+	trees = slices.DeleteFunc(trees, func(name string) bool { return name == "cloud-init" || name == "environments" })
+	for _, tree := range append(trees, "environments/staging", "environments/production") {
+		t.Run(tree, func(t *testing.T) {
+			files, config := loadExample(t, filepath.Join(clone, tree))
 			if len(config.Nodes) == 0 || len(config.Services) == 0 {
 				t.Fatal("an example without nodes and services")
 			}
@@ -49,7 +57,7 @@ func TestExamples(t *testing.T) {
 // loadExample parses a directory, which must have no errors or warnings.
 func loadExample(t *testing.T, dir string) ([]schema.File, *schema.Config) {
 	t.Helper()
-	tree, err := source.Read(dir)
+	tree, err := source.ReadInClone(dir, func(string, string) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -151,7 +151,7 @@ func validTrees(t *testing.T) (trees [][]map[string]any) {
 	examples, _ := filepath.Glob("../../../../examples/*")
 	for _, path := range examples {
 		tree, err := source.Read(path)
-		if err != nil {
+		if err != nil && filepath.Base(path) != "cloud-init" { // it has no documents
 			t.Fatal(err)
 		}
 		all = append(all, tree.Files)
