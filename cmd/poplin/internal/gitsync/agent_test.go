@@ -118,7 +118,8 @@ func TestBranchAndPath(t *testing.T) {
 	a.mirrors(filepath.Join(o.dir, "hosts/n*t"))
 
 	a.accepts(o.commit("echo outside >README"))
-	a.refuses(o.commit("ln -s ../../x.yaml 'hosts/n*t/out.yaml'"), "out.yaml: symbolic link")
+	a.refuses(o.commit("ln -s ../../x.yaml 'hosts/n*t/out.yaml'"), "the documents are invalid: out.yaml:1")
+	a.refuses(o.commit("ln -sf ../../../x.yaml 'hosts/n*t/out.yaml'"), "out.yaml: symbolic link")
 	a.refuses(o.commit("rm -r 'hosts/n*t'"), "it has no directory hosts/n*t")
 	a.refuses(o.commit("ln -s net 'hosts/n*t'"), "it has no directory hosts/n*t")
 }
