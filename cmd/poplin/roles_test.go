@@ -82,7 +82,7 @@ var roles = []role{
 		folders: append([]string{"reconciler/..."},
 			below(internal, "revision/...", "health/...", "explain", "subjects/...", "daemon", "plugin")...),
 		why: "they read or change a host, so they need Linux"},
-	{name: "laptop", folders: below(internal, "gitsync", "author/...", "ui"), isPortable: true,
+	{name: "laptop", folders: below(internal, "gitsync/...", "author/...", "ui"), isPortable: true,
 		imports: slices.Concat(lower, []string{"rules", "decisions", "reconciler/wireguard"}),
 		why:     "they work with files, git, ssh and the daemon's socket, without privileges; the daemon never links them"},
 	{name: "commands", folders: []string{"cmd/poplin", internal + "cli/..."}, isPortable: true,
