@@ -30,7 +30,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: "26"
-      - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, sops, MkDocs, kube-proxy, flux, Traefik and Compose 5
+      - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, sops, MkDocs, kube-proxy, flux, cosign, Traefik and Compose 5
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

@@ -46,7 +46,7 @@ func (s *Source) Commit() (*Commit, error) {
 	info, err := os.Lstat(filepath.Join(s.Dir, deploy.ManifestFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, refuse("`poplin sync` has delivered no commit to this host",
-			"run `poplin sync setup` with --ssh-signers or --gpg-keys, or see `poplin status` if you have")
+			"run `poplin sync setup` with --ssh-signers, --gpg-keys or --cosign-keys, or see `poplin status` if you have")
 	} else if err != nil {
 		return nil, err
 	}
@@ -80,8 +80,8 @@ func (s *Source) parse(content []byte) (*Commit, error) {
 	case err != nil || m.Version < 1 || !areValid(m.Files):
 		return nil, refuse(path+" is damaged", "run `systemctl restart poplin-sync-agent`")
 	case !m.Signed:
-		return nil, refuse(fmt.Sprintf("only signed git commits are deployed, and `poplin sync` has not checked %.12s", m.Commit),
-			"run `poplin sync setup` for a git repository, with --ssh-signers or --gpg-keys")
+		return nil, refuse(fmt.Sprintf("only signed commits and artifacts are deployed, and `poplin sync` has not checked %.12s", m.Commit),
+			"run `poplin sync setup` with --ssh-signers, --gpg-keys or --cosign-keys")
 	}
 
 	names := slices.Sorted(maps.Keys(m.Files))

@@ -1,4 +1,4 @@
-// Package gitsync is `poplin sync`: an agent that fetches the documents with the program git or flux,
+// Package gitsync is `poplin sync`: an agent that fetches the documents from git or from an OCI registry,
 // validates them, and points a symbolic link to them. It runs without privileges, and reports
 // to the daemon through package syncstate. Setup installs it on a host.
 package gitsync
@@ -108,7 +108,7 @@ func Open(o Options) (*Agent, error) {
 	a.grace = cmp.Or(o.grace, defaultPatience)
 	a.patience = newPatience(cmp.Or(o.patience, defaultPatience))
 	if r.scheme == "oci" {
-		a.source = newFluxSource(o, r, dir)
+		a.source = newFluxSource(o.Settings, r, dir)
 	} else {
 		a.source = &gitSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, cloneDir)}
 	}

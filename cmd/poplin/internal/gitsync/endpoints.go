@@ -55,7 +55,7 @@ func (g *gitSource) endpoints(ctx context.Context) ([]string, error) {
 func (f *fluxSource) endpoints(context.Context) ([]string, error) {
 	f.reportedScheme = f.registry.scheme()
 	proxy := firstVariable("HTTPS_PROXY", "https_proxy")
-	if f.registry.plainHTTP {
+	if f.reportedScheme == "http" {
 		proxy = firstVariable("HTTP_PROXY", "http_proxy")
 	}
 	return httpEndpoints(f.registryAddress(), proxy, defaultPorts["http"])

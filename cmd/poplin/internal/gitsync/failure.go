@@ -20,7 +20,7 @@ const (
 	unreachable    cause = "unreachable" // the network or the server is out of order
 )
 
-// causePatterns match the messages of git, ssh and flux. The first match counts. The last pattern matches
+// causePatterns match the messages of git and ssh. The first match counts. The last pattern matches
 // the words of a server, which a banner may also have.
 var causePatterns = []struct {
 	cause   cause
@@ -29,13 +29,12 @@ var causePatterns = []struct {
 	{missingBranch, regexp.MustCompile(`(?m)^fatal: couldn't find remote ref`)},
 	{unknownHostKey, regexp.MustCompile(`Host key verification failed`)},
 	{loginFailed, regexp.MustCompile(`Permission denied \([a-z]|Too many authentication failures`)},
-	{rateLimited, regexp.MustCompile(`(returned error:|HTTP|status code) 429|TOOMANYREQUESTS`)},
-	{accessDenied, regexp.MustCompile(`(returned error:|HTTP|status code) 40[13]|: (UNAUTHORIZED|DENIED):` +
+	{rateLimited, regexp.MustCompile(`(returned error:|HTTP) 429`)},
+	{accessDenied, regexp.MustCompile(`(returned error:|HTTP) 40[13]` +
 		`|fatal: (Authentication failed|could not read (Username|Password)|repository '.*' not found|remote error: access denied)`)},
 	{stalled, regexp.MustCompile(`timed out during banner exchange`)},
 	{unreachable, regexp.MustCompile(`(?m)^ssh: |(?i:connection (closed|reset|refused|timed out)|closed by remote host|broken pipe)` +
-		`|(returned error:|HTTP|status code) 5\d\d|: UNAVAILABLE:|(early|unexpected|:) EOF|Could not resolve|Failed to connect` +
-		`|(dial|read) tcp|timeout\b`)},
+		`|(returned error:|HTTP) 5\d\d|(early|unexpected|:) EOF|Could not resolve|Failed to connect|(dial|read) tcp|timeout\b`)},
 	{accessDenied, regexp.MustCompile(`(?s)(` + refusalWords.String() + `).*fatal: Could not read from remote repository`)},
 }
 
@@ -73,11 +72,11 @@ func withoutBanner(output string) string {
 var (
 	// noise matches the lines that say nothing about the cause of a failure: progress, dividers and general advice.
 	noise = regexp.MustCompile(`^(remote: *)?((Enumerating|Counting|Compressing|Receiving|Unpacking) objects|Resolving deltas|Total \d)` +
-		`|^(remote:)?[^\pL\pN]*$|^(►|hint:|Warning: Permanently added|\*\* (WARNING: connection is|This session may|The server may))` +
+		`|^(remote:)?[^\pL\pN]*$|^(hint:|Warning: Permanently added|\*\* (WARNING: connection is|This session may|The server may))` +
 		`|^(fatal: Could not read from remote repository|Please make sure you have|and the repository exists)`)
 
 	// marked matches the lines that a program has marked as errors, and the errors of ssh, which have no common mark.
-	marked = regexp.MustCompile(`^(remote: *)?((?i:fatal|error):|✗)|^(ssh|kex_exchange_identification|client_loop): ` +
+	marked = regexp.MustCompile(`^(remote: *)?(?i:fatal|error):|^(ssh|kex_exchange_identification|client_loop): ` +
 		`|^(Load key|Unable to negotiate|Received disconnect|Host key |No \S+ host key|Connection (closed|reset|timed out|to \S+ ))` +
 		`|Permission denied \([a-z]`)
 
@@ -117,7 +116,7 @@ func summarize(stderr string) string {
 
 	var summary []string
 	for _, i := range chosen {
-		summary = append(summary, strings.TrimRight(strings.TrimPrefix(strings.TrimPrefix(lines[i], "fatal: "), "✗ "), ".:"))
+		summary = append(summary, strings.TrimRight(strings.TrimPrefix(lines[i], "fatal: "), ".:"))
 	}
 	return strings.Join(summary, "; ")
 }

@@ -3,152 +3,186 @@ package gitsync
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"log/slog"
+	"io"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 )
 
-// fluxSource pulls an OCI artifact of Flux. Artifacts have no order, so any may follow any other.
+// fluxSource pulls an OCI artifact of Flux. Without signatures, any artifact may follow any other.
 type fluxSource struct {
 	settings Settings
-	remote   remote
-	log      *slog.Logger
 	registry registry
 	pulled   *pulledArtifact
 
+	offer          offer
 	last           *revision
-	broken         brokenArtifact
-	blind          bool   // the last pull has worked although the registry has told no digest
 	reportedScheme string // of the endpoints
 }
 
-// brokenArtifact is an artifact that flux has failed to unpack.
-type brokenArtifact struct {
-	digest   string
-	err      error
-	failures int
-	retry    time.Time
+// offer is what the agent has learned about the digest that the tag has now. Registries limit pulls, so it reads nothing twice.
+type offer struct {
+	digest     string
+	artifact   *artifact // nil until its manifest is read
+	signatures signatureCheck
+	failure    pullFailure
 }
 
-// newFluxSource returns a source that keeps its files in the directory of an agent.
-func newFluxSource(o Options, r remote, dir string) *fluxSource {
-	pulled := openPulled(dir, r.url, o.subdirectory())
-	server := registry{remote: r, plainHTTP: pulled.PlainHTTP, allowHTTP: pulled.PlainHTTP && localForFlux.MatchString(r.host)}
-	return &fluxSource{settings: o.Settings, remote: r, log: o.Log, registry: server, pulled: pulled}
+// pullFailure is the last failure to read an artifact.
+type pullFailure struct {
+	err   error
+	count int
+	retry time.Time // before which the artifact is not read again
 }
 
-// The lines in which flux prints the digest of an artifact, and the commit from which it was built.
-var (
-	artifactDigest = regexp.MustCompile(`(?m)^\S+ digest \S+@(sha256:[0-9a-f]{64})$`)
-	artifactCommit = regexp.MustCompile(`(?m)^\S+ revision .*(?:sha1:([0-9a-f]{40})|sha256:([0-9a-f]{64}))$`)
-)
+// newFluxSource returns a source that keeps its files in the directory of an agent. The settings must have passed Check.
+func newFluxSource(s Settings, r remote, dir string) *fluxSource {
+	pulled := openPulled(dir, r.url, s.subdirectory())
+	if !s.NoSignatures {
+		pulled.Offered = "" // no signature covers the record, so the agent vouches only for files that it has unpacked itself
+	}
+
+	server := registry{remote: r, allowHTTP: s.PlainHTTP, plainHTTP: pulled.PlainHTTP}
+	server.reference, _ = parseReference(r, s.PlainHTTP) // Check has parsed it
+	return &fluxSource{settings: s, registry: server, pulled: pulled}
+}
 
 func (f *fluxSource) fetch(ctx context.Context, from position, patience time.Duration) (*revision, error) {
+	f.registry.patience = patience
 	if from.requested {
 		f.registry.logOut()
-		f.broken = brokenArtifact{}
+		f.offer.failure = pullFailure{}
 	}
 	if from.hinted {
-		f.broken.retry = time.Time{}
+		f.offer.failure.retry = time.Time{}
 	}
 
-	err := f.update(ctx, patience)
+	err := f.update(ctx, from)
 	f.pulled.PlainHTTP = f.registry.plainHTTP
 	_ = f.pulled.save() // the next fetch tries again
 	if err != nil {
 		return nil, err
 	}
-
 	if f.pulled.Files == "" {
 		return nil, refuseMissingPath(f.pulled.ID, f.settings)
 	}
-	if name := strings.Replace(f.pulled.Digest, ":", "-", 1); f.last == nil || f.last.name != name {
+
+	var created time.Time
+	if !f.settings.NoSignatures {
+		created = f.offer.artifact.created
+	}
+	if name := checkoutName(f.pulled.Digest, created); f.last == nil || f.last.name != name {
 		f.last = f.pulled.revision(name)
+		f.last.signed = !f.settings.NoSignatures
 	}
 	return f.last, nil
 }
 
-// update pulls the artifact, unless the registry offers the one that is unpacked.
-func (f *fluxSource) update(ctx context.Context, patience time.Duration) error {
-	offered, err := f.registry.digest(ctx, patience)
-	switch {
-	case causeOf(err) != "":
+// update checks the artifact that the registry offers, and pulls it unless it is unpacked already.
+// All requests after the first name a digest, so it does no harm if the tag moves meanwhile.
+func (f *fluxSource) update(ctx context.Context, from position) error {
+	digest, err := f.registry.resolve(ctx, f.registry.reference.Identifier())
+	if err != nil {
 		return err
-	case err != nil:
-		return f.pullBlindly(ctx, patience, err)
-	case f.pulled.has(offered):
+	}
+	if pinned := f.registry.reference.Identifier(); manifestDigest.MatchString(pinned) {
+		digest = pinned
+	}
+	if digest != f.offer.digest {
+		f.offer = offer{digest: digest}
+	}
+
+	if f.settings.NoSignatures && f.pulled.has(digest) {
 		return nil
-	case offered == f.broken.digest && time.Now().Before(f.broken.retry):
-		return f.broken.err
+	}
+	if failure := f.offer.failure; time.Now().Before(failure.retry) {
+		return failure.err
 	}
 
-	f.blind = false
-
-	// The tag may move in between, and a cache may still have its former artifact.
-	tagged, _, _ := strings.Cut(f.remote.url, "@")
-	if err := f.pull(ctx, tagged+"@"+offered, patience); err != nil {
-		f.noteFailure(offered, err)
-		return err
-	}
-	f.pulled.Offered = offered
-	return nil
-}
-
-// pullBlindly pulls without a digest. flux may succeed where the agent has failed, or explain the failure.
-func (f *fluxSource) pullBlindly(ctx context.Context, patience time.Duration, why error) error {
-	if err := f.pull(ctx, f.remote.url, patience); err != nil {
-		if errors.Is(why, errHelperHangs) {
-			return errors.Join(why, err) // flux does not say what it has waited for
+	if f.offer.artifact == nil {
+		if f.offer.artifact, err = f.registry.readArtifact(ctx, digest); err != nil {
+			return f.offer.failure.record(ctx, err)
 		}
-		return err
 	}
-	f.pulled.Offered = f.pulled.Digest
+	if !f.settings.NoSignatures {
+		if err := f.checkSignature(ctx, f.offer.artifact); err != nil {
+			return err
+		}
+		if err := checkOrder(f.offer.artifact, from); err != nil {
+			return err
+		}
+	}
 
-	if f.registry.followFlux() {
-		_, why = f.registry.digest(ctx, patience)
+	if f.pulled.has(digest) {
+		return nil
 	}
-	if why != nil && !f.blind {
-		f.log.Warn("cannot get the digest; each fetch pulls the artifact", "error", cleanText(f.remote, why.Error()))
+	if err := f.pull(ctx, f.offer.artifact); err != nil {
+		return f.offer.failure.record(ctx, err)
 	}
-	f.blind = why != nil
+	f.pulled.Offered = digest
 	return nil
 }
 
 // networkRetries is how often a pull is repeated without a pause after an error of the network. A cut-off layer gives such errors, too.
 const networkRetries = 2
 
-// noteFailure delays the next pull of a digest if the fault seems to be in the artifact. Another digest is pulled at once.
-func (f *fluxSource) noteFailure(digest string, err error) {
+// record delays the next pull if the fault seems to be in the artifact. It returns err.
+func (p *pullFailure) record(ctx context.Context, err error) error {
 	kind := causeOf(err)
-	if kind != "" && kind != unreachable || exitCode(err) <= 0 {
-		return
+	if kind != "" && kind != unreachable || ctx.Err() != nil {
+		return err
 	}
+	p.err = err
+	p.count++
 
-	if f.broken.digest != digest {
-		f.broken = brokenArtifact{digest: digest}
-	}
-	f.broken.err = err
-	f.broken.failures++
-
-	failures := f.broken.failures
+	count := p.count
 	if kind == unreachable {
-		failures -= networkRetries
+		count -= networkRetries
 	}
-	if failures > 0 {
-		f.broken.retry = time.Now().Add(jitter(shortestPause(failures)))
+	if count > 0 {
+		p.retry = time.Now().Add(jitter(shortestPause(count)))
 	}
+	return err
+}
+
+// pull downloads the layer of an artifact, and unpacks it only after it has compared its digest.
+func (f *fluxSource) pull(ctx context.Context, a *artifact) error {
+	if a.layer.Size > maxArtifactSize {
+		return refuse(a.id, errTooLarge.Error(), pushAgain)
+	}
+
+	scratch, err := os.MkdirTemp(f.pulled.dir, scratchPattern)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+
+	layer, err := os.Create(filepath.Join(scratch, "layer"))
+	if err != nil {
+		return err
+	}
+	defer layer.Close()
+	if err := f.registry.download(ctx, "blobs", a.layer.Digest, a.layer.Size, layer); err != nil {
+		return err
+	}
+
+	unpacked := filepath.Join(scratch, pulledDir)
+	err = unpack(ctx, io.NewSectionReader(layer, 0, a.layer.Size), f.pulled.Path, unpacked)
+	if _, isLocal := errors.AsType[*fs.PathError](err); isLocal || ctx.Err() != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	} else if err != nil {
+		return refuse(a.id, err.Error(), pushAgain)
+	}
+	return f.pulled.replace(unpacked, a.digest, a.id)
 }
 
 func (f *fluxSource) warnings() []syncstate.Warning {
-	if f.registry.plainHTTP {
+	if f.registry.scheme() == "http" {
 		return []syncstate.Warning{{
 			Code:   syncstate.Unencrypted,
 			What:   "the registry " + f.registryAddress() + " is reached with plain HTTP; others can read passwords and change documents",
@@ -166,78 +200,13 @@ func (f *fluxSource) warnings() []syncstate.Warning {
 	return nil
 }
 
-// pull has flux unpack the artifact into an empty directory, because flux deletes no files.
-func (f *fluxSource) pull(ctx context.Context, url string, patience time.Duration) error {
-	private, err := os.MkdirTemp(f.pulled.dir, scratchPattern)
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(private)
-
-	unpacked := filepath.Join(private, pulledDir)
-	if err := os.Mkdir(unpacked, 0o700); err != nil {
-		return err
-	}
-	c := command{args: []string{"flux", "pull", "artifact", url, "--output", unpacked, "--timeout", commandLimit.String()}}
-	c.patience = patience
-
-	// The flag --creds would show the password to all users.
-	if f.remote.credentials != nil {
-		if err := os.WriteFile(filepath.Join(private, "config.json"), f.dockerConfig(), 0o600); err != nil {
-			return err
-		}
-		c.env = []string{"DOCKER_CONFIG=" + private}
-	}
-
-	messages, err := c.run(ctx)
-	if err != nil {
-		return err
-	}
-
-	// The digest is the last that flux prints. What precedes it comes from the artifact's annotations.
-	digests := artifactDigest.FindAllStringSubmatch(messages, -1)
-	if digests == nil {
-		return errors.New("flux has printed no digest")
-	}
-	digest := digests[len(digests)-1][1]
-
-	id := digest
-	if match := artifactCommit.FindStringSubmatch(messages); match != nil {
-		id = match[1] + match[2]
-	}
-	return f.pulled.replace(unpacked, digest, id)
-}
-
-// dockerConfig returns the credentials in the format of ~/.docker/config.json.
-func (f *fluxSource) dockerConfig() []byte {
-	type login struct {
-		Auth string `json:"auth"`
-	}
-
-	registry := f.remote.host
-	if f.remote.port != "" {
-		registry = net.JoinHostPort(f.remote.host, f.remote.port)
-	} else if f.registryHost() == dockerHub {
-		registry = "https://" + dockerHub + "/v1/"
-	}
-
-	content, _ := json.Marshal(map[string]map[string]login{"auths": {registry: {f.remote.basicAuth()}}}) // cannot fail
-	return content
-}
-
-const dockerHub = "index.docker.io"
-
-// registryHost returns the host that flux connects to.
-func (f *fluxSource) registryHost() string {
-	if f.remote.host == "docker.io" {
-		return dockerHub
-	}
-	return f.remote.host
-}
-
-// registryAddress returns the host:port that flux connects to, unless it uses a proxy.
+// registryAddress returns the host:port that the agent connects to, unless it uses a proxy.
 func (f *fluxSource) registryAddress() string {
-	return net.JoinHostPort(f.registryHost(), cmp.Or(f.remote.port, defaultPorts[f.registry.scheme()]))
+	host := f.registry.remote.host
+	if host == "docker.io" {
+		host = "index.docker.io"
+	}
+	return net.JoinHostPort(host, cmp.Or(f.registry.remote.port, defaultPorts[f.registry.scheme()]))
 }
 
 // lastCommit knows none, because an artifact has no commit message.

@@ -2,75 +2,87 @@ package gitsync
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// fakeFlux unpacks the directory artifact beside it, and prints the file messages. For a tag, it prefers
-// those in the directory cached. .ci/test-sync runs the real flux.
-const fakeFlux = `#!/bin/sh
-cd "$(dirname "$0")"
-echo "$*" >args
-echo >>pulls
-[ -z "$DOCKER_CONFIG" ] || cat "$DOCKER_CONFIG/config.json" >config.json
-case $3 in *@sha256:*) ;; *) [ ! -d cached ] || cd cached ;; esac
-cat messages >&2
-cp -R artifact/. "$5"
-`
-
-// useFakeFlux returns the directory of the program.
-func useFakeFlux(t *testing.T) string {
-	bin := shortDir(t)
-	check(t, os.WriteFile(filepath.Join(bin, "flux"), []byte(fakeFlux), 0o755))
-	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	return bin
-}
-
-// TestFlux has a registry that tells the agent no digest.
 func TestFlux(t *testing.T) {
-	bin := useFakeFlux(t)
-	server := httptest.NewServer(http.NotFoundHandler())
-	defer server.Close()
-	host := server.Listener.Addr().String()
-
-	documents := filepath.Join(bin, "artifact", "net")
-	push := func(digit, revision string) {
-		write(t, filepath.Join(bin, "messages"), "► pulling artifact from r/n:main\n✔ revision "+revision+"\n"+
-			"✔ digest r/n@sha256:"+strings.Repeat(digit, 64)+"\n✔ artifact content extracted to pulled\n")
-	}
-
+	r := newFakeRegistry(t)
 	commit := strings.Repeat("c", 40)
-	write(t, filepath.Join(documents, "cluster.yaml"), clusterDocument)
-	write(t, filepath.Join(documents, "old.yaml"), "")
-	push("1", "main@sha1:"+commit)
-	a := start(t, Options{Settings: Settings{URL: "oci://ada:s3cret@" + host + "/net:main", Path: "net", NoSignatures: true}})
+	r.annotations[revisionAnnotation] = "main@sha1:" + commit
+	r.push("touch net/old.yaml net/run; chmod +x net/run")
+	a := start(t, r.options(""))
 	a.accepts(commit)
+	shell(t, a.link(), "test -x run; test ! -x old.yaml")
 
-	want := `{"auths":{"` + host + `":{"auth":"YWRhOnMzY3JldA=="}}}`
-	if got := contents(t, bin); got["config.json"] != want || !strings.HasPrefix(got["args"], "pull artifact oci://"+host+"/net:main ") {
-		t.Errorf("flux got the arguments %s and the credentials %s", got["args"], got["config.json"])
-	}
-
-	shell(t, documents, "rm old.yaml; echo forged >.revision")
-	push("2", "v2")
-	a.accepts("sha256:" + strings.Repeat("2", 64))
+	r.annotations[revisionAnnotation] = "v2"
+	a.accepts(r.push("rm net/old.yaml; echo forged >net/.revision"))
 	if _, ok := contents(t, a.link())["old.yaml"]; ok || a.now(Request{}).Switched {
 		t.Error("a removed file has stayed, or the same artifact was installed again")
 	}
 
-	shell(t, documents, "echo '[' >bad.yaml")
-	push("3", "main@sha1:"+commit)
+	r.annotations[revisionAnnotation] = "main@sha1:" + commit
+	r.push("echo '[' >net/bad.yaml")
 	a.refuses(commit, "bad.yaml:1")
 
-	shell(t, bin, "mv artifact/net artifact/other")
-	push("4", "main@sha1:"+commit)
+	r.push("ln -s cluster.yaml net/link.yaml")
+	a.refuses(commit, `"net/link.yaml" is a link`)
+
+	r.push("mv net other")
 	a.refuses(commit, "it has no directory net")
 
-	shell(t, bin, "rm -r artifact; echo '✗ denied: ada:s3cret' >messages")
-	if got := a.now(Request{}).Error; !strings.HasPrefix(got, "flux: denied: ***") {
+	r.status.Store(http.StatusForbidden)
+	if got := a.now(Request{}).Error; !strings.Contains(got, "not for ***") {
 		t.Errorf("error: %s", got)
+	}
+}
+
+func TestURLWithADigest(t *testing.T) {
+	r := newFakeRegistry(t)
+	first := r.push(":")
+	second := r.push("touch net/x.yaml")
+	o := r.options("")
+	o.URL += "@" + first
+	a := start(t, o)
+	a.accepts(first)
+
+	r.tag(first, second)
+	a.accepts(first)
+}
+
+// pulledBy050 is the record that release 0.5.0 writes for the files of TestOpensTheFilesOf050.
+const pulledBy050 = `{"url":"oci://HOST/net:main","path":"net","plainHTTP":true,"offered":"DIGEST","digest":"DIGEST","id":"DIGEST",` +
+	`"files":"FILES"}`
+
+// TestOpensTheFilesOf050 has a cache with other files than the artifact, which shows whether the agent uses it.
+func TestOpensTheFilesOf050(t *testing.T) {
+	r, key := newSigningRegistry(t)
+	digest := r.push(":")
+	key.signWithTag(digest)
+
+	dir := shortDir(t)
+	write(t, dir+"/pulled/net/cluster.yaml", clusterDocument+"# cached\n")
+	write(t, dir+"/pulled/net/.revision", digest+"\n")
+	cache := pulledArtifact{tree: checkout{dir: dir + "/pulled/net"}}
+	check(t, cache.tree.scan(true))
+	fill := strings.NewReplacer("HOST", r.host, "DIGEST", digest, "FILES", cache.checksum())
+	write(t, dir+"/pulled.json", fill.Replace(pulledBy050))
+	write(t, r.dir+"/settings.json", fill.Replace(`{"url": "oci://ada:s3cret@HOST/net:main", "path": "net", "noSignatures": true}`))
+
+	settings, err := LoadSettings(r.dir + "/settings.json")
+	check(t, err)
+	a := start(t, Options{Settings: settings, Dir: dir})
+	a.accepts(digest)
+	r.pulled(0, "after the upgrade")
+	if target, _ := os.Readlink(a.link()); target != "revisions/"+strings.Replace(digest, ":", "-", 1) {
+		t.Errorf("the checkout is %s", target)
+	}
+
+	a.stop()
+	a = start(t, key.options(dir))
+	a.accepts(digest)
+	if got := contents(t, a.link())["cluster.yaml"]; got != clusterDocument {
+		t.Errorf("a signature has vouched for the cache:\n%s", got)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// pulledDir has the artifact that flux has unpacked last. Edits are undone from it.
+	// pulledDir has the artifact that was unpacked last. Edits are undone from it.
 	pulledDir = "pulled"
 	// pullRecordFile has the pullRecord.
 	pullRecordFile = "pulled.json"
@@ -26,7 +26,7 @@ type pullRecord struct {
 	PlainHTTP bool   `json:"plainHTTP,omitempty"`
 
 	Offered string `json:"offered,omitempty"` // the digest that the registry tells; for an index it differs from Digest
-	Digest  string `json:"digest,omitempty"`  // that flux has printed
+	Digest  string `json:"digest,omitempty"`  // of the manifest that has the layer
 	ID      string `json:"id,omitempty"`      // of the revision
 	Files   string `json:"files,omitempty"`   // checksum of the files below Path, or "" if the artifact lacks that directory
 }
@@ -79,7 +79,7 @@ func (p *pulledArtifact) checksum() string {
 	return fmt.Sprintf("%x", hash.Sum(nil))
 }
 
-// replace takes the directory into which flux has unpacked an artifact. It leaves Offered empty.
+// replace takes the directory into which an artifact was unpacked. It leaves Offered empty.
 func (p *pulledArtifact) replace(unpacked, digest, id string) error {
 	p.pullRecord = pullRecord{URL: p.URL, Path: p.Path, PlainHTTP: p.PlainHTTP, Digest: digest, ID: id}
 	p.tree = checkout{dir: p.tree.dir}

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
@@ -27,24 +26,55 @@ const (
 	minTokenLifetime = time.Minute
 )
 
-// logIn finds the scheme of the registry, and gets a token if it wants one.
-func (r *registry) logIn(ctx context.Context) error {
+// parseReference returns the repository of an oci:// URL, with its tag or digest. allowHTTP is Settings.PlainHTTP.
+func parseReference(r remote, allowHTTP bool) (name.Reference, error) {
 	var options []name.Option
-	if r.allowHTTP {
+	if allowHTTP || isLoopback(r.host) {
 		options = append(options, name.Insecure)
 	}
-	reference, err := name.ParseReference(strings.TrimPrefix(r.remote.url, "oci://"), options...)
-	if err != nil {
-		return err
+	return name.ParseReference(strings.TrimPrefix(r.url, "oci://"), options...)
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+var errPlainHTTP = errors.New("plain HTTP needs `poplin sync setup --plain-http`")
+
+// mayUseHTTP reports whether the registry, or a server to which it refers, may be reached without TLS.
+func (r *registry) mayUseHTTP(host string) bool {
+	return r.allowHTTP || isLoopback(r.remote.host) && isLoopback(host)
+}
+
+// tlsOnly refuses the requests without TLS that the settings do not allow. It is below the library, which
+// falls back to plain HTTP for private addresses, and it also sees redirects and requests for tokens.
+type tlsOnly struct {
+	next      http.RoundTripper
+	isAllowed func(host string) bool
+}
+
+func (t tlsOnly) RoundTrip(request *http.Request) (*http.Response, error) {
+	if request.URL.Scheme == "https" || t.isAllowed(request.URL.Hostname()) {
+		return t.next.RoundTrip(request)
 	}
-	repository := reference.Context()
+
+	if request.Body != nil {
+		request.Body.Close()
+	}
+	return nil, errPlainHTTP
+}
+
+// logIn finds the scheme of the registry, and gets a token if it wants one.
+func (r *registry) logIn(ctx context.Context) error {
+	repository := r.reference.Context()
 
 	// A connection that outlives a change of the network would stall the next request.
-	base := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, ForceAttemptHTTP2: true}
-	base.TLSClientConfig = &tls.Config{RootCAs: currentRoots()}
+	direct := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, ForceAttemptHTTP2: true}
+	direct.TLSClientConfig = &tls.Config{RootCAs: currentRoots()}
+	direct.DisableCompression = true // a server may call a layer's own gzip a Content-Encoding
+	base := tlsOnly{direct, r.mayUseHTTP}
+
 	challenge, err := transport.Ping(ctx, repository.Registry, base)
 	if err != nil {
-		return err
+		return r.explainPing(err)
 	}
 	r.plainHTTP = challenge.Insecure
 
@@ -55,14 +85,14 @@ func (r *registry) logIn(ctx context.Context) error {
 
 	realm := tokenServer(challenge)
 	r.plainRealm = ""
-	if realm.Scheme == "http" && login != authn.Anonymous {
+	if realm.Scheme == "http" && r.mayUseHTTP(realm.Hostname()) && login != authn.Anonymous {
 		r.plainRealm = realm.Host
 	}
 
 	var authorized http.RoundTripper
 	lifetime := sessionLifetime
-	if net.ParseIP(r.remote.host) != nil && realm.Hostname() == r.remote.host && realm.Host != repository.RegistryStr() {
-		authorized, err = authorizeAtOtherPort(ctx, repository, login, base, challenge)
+	if r.isSelfHosted(realm) {
+		authorized, err = authorizeSelfHosted(ctx, repository, login, base, challenge)
 		lifetime = minTokenLifetime / 2
 	} else {
 		authorized, err = transport.NewWithContext(ctx, repository.Registry, login, base, pullScopes(repository))
@@ -72,10 +102,16 @@ func (r *registry) logIn(ctx context.Context) error {
 	}
 
 	r.client = &http.Client{Transport: authorized}
-	r.manifest = fmt.Sprintf("%s://%s/v2/%s/manifests/%s",
-		r.scheme(), repository.RegistryStr(), repository.RepositoryStr(), reference.Identifier())
 	r.expires = time.Now().Add(lifetime)
 	return nil
+}
+
+// explainPing names the flag for plain HTTP if the registry seems to have no HTTPS.
+func (r *registry) explainPing(err error) error {
+	if (r.plainHTTP || errors.Is(err, http.ErrSchemeMismatch)) && !r.mayUseHTTP(r.remote.host) && !errors.Is(err, errPlainHTTP) {
+		return fmt.Errorf("%w; %w", err, errPlainHTTP)
+	}
+	return err
 }
 
 func pullScopes(repository name.Repository) []string {
@@ -91,16 +127,29 @@ func tokenServer(challenge *transport.Challenge) url.URL {
 	return *realm
 }
 
-// authorizeAtOtherPort gets a token from another port of the registry's own address, as a self-hosted GitLab needs it. The library
-// accepts a private address only with the registry's port, so it gets the token server as the registry. The result renews no token.
-func authorizeAtOtherPort(
+// isSelfHosted reports whether a token server is one that the library refuses, although it is common beside a self-hosted registry
+// such as GitLab's: it has plain HTTP, a private address, or another port of the registry's address. Link-local addresses stay refused.
+func (r *registry) isSelfHosted(realm url.URL) bool {
+	address := net.ParseIP(realm.Hostname())
+	if address == nil || realm.Host == r.reference.Context().RegistryStr() {
+		return realm.Scheme == "http" && !r.plainHTTP
+	}
+	return address.IsGlobalUnicast() || realm.Hostname() == r.remote.host || address.IsLoopback() && isLoopback(r.remote.host)
+}
+
+// authorizeSelfHosted gets a token from a server for which isSelfHosted holds. The library accepts a private address only
+// if it is the registry's, so it gets the token server as the registry. The result renews no token.
+func authorizeSelfHosted(
 	ctx context.Context, repository name.Repository, login authn.Authenticator, base http.RoundTripper, challenge *transport.Challenge,
 ) (http.RoundTripper, error) {
 	server, err := name.NewRegistry(tokenServer(challenge).Host)
 	if err != nil {
 		return nil, err
 	}
-	token, err := transport.Exchange(ctx, server, login, base, pullScopes(repository), challenge)
+
+	relaxed := *challenge
+	relaxed.Insecure = true // base decides about plain HTTP
+	token, err := transport.Exchange(ctx, server, login, base, pullScopes(repository), &relaxed)
 	if err != nil {
 		return nil, err
 	}
@@ -132,24 +181,11 @@ func currentRoots() *x509.CertPool {
 	return roots
 }
 
-// localForFlux matches the further hosts for which flux 2.8, with an older version of the library, falls back to plain HTTP.
-var localForFlux = regexp.MustCompile(`\.local$|::1|127\.0\.0\.1`)
-
-// followFlux allows plain HTTP if flux, which has just pulled, may have used it. Before that, the agent must not
-// send a password in a way that flux would not. It reports whether that has changed anything.
-func (r *registry) followFlux() bool {
-	if r.allowHTTP || !localForFlux.MatchString(r.remote.host) {
-		return false
-	}
-	r.allowHTTP = true
-	return true
-}
-
 // logOut makes the next request log in again.
 func (r *registry) logOut() { r.expires = time.Time{} }
 
 func (r *registry) scheme() string {
-	if r.plainHTTP {
+	if r.plainHTTP && r.mayUseHTTP(r.remote.host) {
 		return "http"
 	}
 	return "https"
@@ -166,8 +202,7 @@ func (r *registry) credentials(ctx context.Context, repository name.Repository) 
 	return authn.FromConfig(login), nil
 }
 
-// errHelperHangs does not end a fetch, because flux runs the helper again and may get an answer.
-var errHelperHangs = errors.New("the credential helper in Docker's config.json does not answer")
+var errHelperHangs = errors.New("the credential helper in Docker's config.json does not answer; `systemctl restart " + Unit + "` ends it")
 
 // storedLogin is the result of a lookup in ~/.docker/config.json.
 type storedLogin struct {

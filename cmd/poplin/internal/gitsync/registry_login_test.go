@@ -2,18 +2,19 @@ package gitsync
 
 import (
 	"encoding/pem"
+	"errors"
 	"io"
 	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
-	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // serveTLS starts a server of the registry with HTTPS, and has the agent trust it. It returns its address.
@@ -24,8 +25,8 @@ func (r *fakeRegistry) serveTLS(address string) string {
 	server.StartTLS()
 	r.t.Cleanup(server.Close)
 
-	write(r.t, r.bin+"/ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
-	r.t.Setenv("SSL_CERT_FILE", r.bin+"/ca.pem")
+	write(r.t, r.dir+"/ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+	r.t.Setenv("SSL_CERT_FILE", r.dir+"/ca.pem")
 	return listener.Addr().String()
 }
 
@@ -69,12 +70,14 @@ func TestAuthorityInstalledLater(t *testing.T) {
 	a := start(t, r.options(""))
 
 	r.moveToTLS()
-	shell(t, r.bin, "mv ca.pem later.pem")
-	a.accepts(first)
-	shell(t, r.bin, "mv later.pem ca.pem; : >pulls")
+	shell(t, r.dir, "mv ca.pem later.pem")
+	if a.now(Request{}).Error == "" {
+		t.Error("the agent trusts an unknown authority")
+	}
+	shell(t, r.dir, "mv later.pem ca.pem")
 	a.accepts(first)
 
-	r.pulled(0, "idle")
+	r.pulled(1, "idle")
 	if got := a.unencrypted(); got != "" {
 		t.Errorf("with HTTPS: %s", got)
 	}
@@ -89,15 +92,14 @@ func TestTokenServerWithPlainHTTP(t *testing.T) {
 
 	a := start(t, r.options(""))
 	a.accepts(first)
-	if got := a.unencrypted(); !strings.Contains(got, "token server "+tokenServer) || r.tokens.Load() != 0 {
-		t.Errorf("warning %q; the agent has sent the password %d times", got, r.tokens.Load())
+	if got := a.unencrypted(); !strings.Contains(got, "token server "+tokenServer) {
+		t.Errorf("warning %q", got)
 	}
 
 	r.realm.Store("https://" + r.host + "/token")
 	a.accepts(first)
-	a.stop()
-	if got := a.unencrypted(); got != "" || strings.Count(a.log.String(), "each fetch pulls the artifact") != 1 {
-		t.Errorf("with HTTPS: warning %q, and the log:\n%s", got, &a.log)
+	if got := a.unencrypted(); got != "" {
+		t.Errorf("with HTTPS: warning %q", got)
 	}
 }
 
@@ -111,32 +113,110 @@ func TestTokenServerAtAnotherPort(t *testing.T) {
 	r.pulled(1, "idle")
 }
 
-// hangingHelper is a credential helper that counts its calls, and ends only when it is deleted.
-const hangingHelper = `#!/bin/sh
-echo >>"$(dirname "$0")/helpers"
-while [ -e "$0" ]; do sleep 0.05; done
+// slowHelper is a credential helper that counts its calls, and answers only while the file answer exists.
+const slowHelper = `#!/bin/sh
+cd "$(dirname "$0")"
+echo >>helpers
+while [ -e "$0" ] && [ ! -e answer ]; do sleep 0.05; done
+echo '{"Username": "ada", "Secret": "s3cret"}'
 `
 
 func TestHangingCredentialHelper(t *testing.T) {
 	r := newFakeRegistry(t)
 	first := r.push(":")
-	write(t, r.bin+"/docker/config.json", `{"credsStore": "slow"}`)
-	t.Setenv("DOCKER_CONFIG", r.bin+"/docker")
-	check(t, os.WriteFile(r.bin+"/docker-credential-slow", []byte(hangingHelper), 0o755))
-
-	// The log has only the first cause, so the first try must reach the helper. Parsing the system's authorities could use up its time.
-	t.Setenv("SSL_CERT_FILE", os.DevNull)
+	write(t, r.dir+"/docker/config.json", `{"credsStore": "slow"}`)
+	t.Setenv("DOCKER_CONFIG", r.dir+"/docker")
+	t.Setenv("PATH", r.dir+":"+os.Getenv("PATH"))
+	check(t, os.WriteFile(r.dir+"/docker-credential-slow", []byte(slowHelper), 0o755))
 
 	o := r.options("")
 	o.URL = "oci://" + r.host + "/net:main"
 	o.Interval = time.Millisecond
-	o.patience = 480 * time.Millisecond
+	o.patience = 120 * time.Millisecond
 	a := start(t, o)
-	eventually(t, "a pull without the helper", func() bool { return a.status().Revision == first && durable.HasEntry(r.bin+"/helpers") })
+	eventually(t, "the report of the helper", func() bool {
+		return strings.Contains(a.status().Error, "credential helper") && contents(t, r.dir)["helpers"] != ""
+	})
 
 	a.settle()
-	a.stop()
-	if helpers := contents(t, r.bin)["helpers"]; helpers != "\n" || !strings.Contains(a.log.String(), "credential helper") {
-		t.Errorf("%d helpers, and the log:\n%s", len(helpers), &a.log)
+	if helpers := contents(t, r.dir)["helpers"]; helpers != "\n" {
+		t.Errorf("%d helpers", len(helpers))
+	}
+	write(t, r.dir+"/answer", "")
+	eventually(t, "a pull with the helper's login", func() bool { return a.status().Revision == first })
+}
+
+func TestLoginInDockerConfig(t *testing.T) {
+	r := newFakeRegistry(t)
+	write(t, r.dir+"/docker/config.json", `{"auths": {"`+r.host+`": {"auth": "YWRhOnMzY3JldA=="}}}`)
+	t.Setenv("DOCKER_CONFIG", r.dir+"/docker")
+
+	first := r.push(":")
+	o := r.options("")
+	o.URL = "oci://" + r.host + "/net:main"
+	start(t, o).accepts(first)
+}
+
+// TestRegistryWithoutHTTPS names the server 0.0.0.0, which reaches it on loopback although it is no loopback address.
+func TestRegistryWithoutHTTPS(t *testing.T) {
+	r := newFakeRegistry(t)
+	first := r.push(":")
+	direct := strings.Replace(r.host, "127.0.0.1", "0.0.0.0", 1)
+	redirector := httptest.NewServer(http.RedirectHandler("http://"+direct+"/v2/", http.StatusTemporaryRedirect))
+	defer redirector.Close()
+
+	for _, r.host = range []string{redirector.Listener.Addr().String(), direct} {
+		if got := start(t, r.options("")).status().Error; !strings.Contains(got, "--plain-http") || r.tokens.Load() != 0 {
+			t.Errorf("%s: error %q; the agent has sent the password %d times", r.host, got, r.tokens.Load())
+		}
+	}
+
+	o := r.options("")
+	o.PlainHTTP = true
+	start(t, o).accepts(first)
+}
+
+// sendsNothing is a transport that answers each request itself.
+type sendsNothing struct{}
+
+func (sendsNothing) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+// TestPlainHTTPNeedsTheFlag connects to nothing.
+func TestPlainHTTPNeedsTheFlag(t *testing.T) {
+	for _, test := range []struct {
+		registry, target string
+		needsFlag        bool
+	}{
+		{"192.168.0.9", "http://192.168.0.9/v2/", true},
+		{"oci.local", "http://oci.local/v2/", true},
+		{"127.0.0.1.example.com", "http://127.0.0.1.example.com/v2/", true},
+		{"example.com", "http://127.0.0.1/token", true},
+		{"localhost", "http://example.com/token", true},
+		{"localhost", "http://127.0.0.10:5000/token", false},
+		{"::1", "http://[::1]/v2/", false},
+		{"example.com", "https://example.com/v2/", false},
+	} {
+		for _, hasFlag := range []bool{false, true} {
+			r := registry{remote: remote{host: test.registry}, allowHTTP: hasFlag}
+			_, err := (&http.Client{Transport: tlsOnly{sendsNothing{}, r.mayUseHTTP}}).Get(test.target)
+			if errors.Is(err, errPlainHTTP) != (test.needsFlag && !hasFlag) {
+				t.Errorf("%+v with the flag %t: %v", test, hasFlag, err)
+			}
+		}
+	}
+}
+
+// TestSelfHostedTokenServers connects to nothing.
+func TestSelfHostedTokenServers(t *testing.T) {
+	source, err := parseRemote("oci://example.com/net:main")
+	check(t, err)
+	r := newFluxSource(Settings{}, source, shortDir(t)).registry
+
+	for host, want := range map[string]bool{"192.168.0.9:8443": true, "[fe80::1]": false, "127.0.0.1": false, "example.com": false} {
+		if got := r.isSelfHosted(url.URL{Scheme: "https", Host: host}); got != want {
+			t.Errorf("%s: %t", host, got)
+		}
 	}
 }

@@ -57,7 +57,11 @@ func TestCheckSettings(t *testing.T) {
 		"inside the source":      {URL: "/r", NoSignatures: true, Path: "a/../.."},
 		"need an SSH URL":        {URL: "/r", NoSignatures: true, SSHKey: "k"},
 		"has no branches":        {URL: "oci://r/n", NoSignatures: true, Branch: "main"},
-		"flux does not verify t": {URL: "oci://r/n", SSHSigners: "s"},
+		"use --cosign-keys":      {URL: "oci://r/n", SSHSigners: "s"},
+		"choose whose artifacts": {URL: "oci://r/n"},
+		"contradicts --cosign":   {URL: "oci://r/n", NoSignatures: true, CosignKeys: "k"},
+		"need an oci:// URL":     {URL: "/r", CosignKeys: "k"},
+		"REPOSITORY:TAG":         {URL: "oci://r/N", NoSignatures: true},
 	} {
 		if err := s.Check(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", s, err, want)

@@ -31,7 +31,10 @@ type Settings struct {
 
 	SSHSigners   string `json:"sshSigners,omitempty"` // file in the format ALLOWED SIGNERS of ssh-keygen(1)
 	GPGKeys      string `json:"gpgKeys,omitempty"`    // file of public keys
+	CosignKeys   string `json:"cosignKeys,omitempty"` // file of public keys, for an artifact
 	NoSignatures bool   `json:"noSignatures,omitempty"`
+
+	PlainHTTP bool `json:"plainHTTP,omitempty"` // a registry that is not on loopback may lack TLS
 
 	SSHKey     string `json:"sshKey,omitempty"`     // file of the private deploy key
 	KnownHosts string `json:"knownHosts,omitempty"` // file of host keys, in addition to those that ssh knows
@@ -81,13 +84,17 @@ func isOpenPGPPacket(content []byte) bool {
 const (
 	sshSignersFile = "allowed_signers"
 	gpgKeysFile    = "gpg_keys"
+	cosignKeysFile = "cosign_keys"
 	sshKeyFile     = "ssh_key"
 	knownHostsFile = "known_hosts"
 )
 
 // files returns the fields that name files, by the name of their copy.
 func (s *Settings) files() map[string]*string {
-	return map[string]*string{sshSignersFile: &s.SSHSigners, gpgKeysFile: &s.GPGKeys, sshKeyFile: &s.SSHKey, knownHostsFile: &s.KnownHosts}
+	return map[string]*string{
+		sshSignersFile: &s.SSHSigners, gpgKeysFile: &s.GPGKeys, cosignKeysFile: &s.CosignKeys,
+		sshKeyFile: &s.SSHKey, knownHostsFile: &s.KnownHosts,
+	}
 }
 
 // badBranch matches what git-check-ref-format(1) forbids, and names that look like options.
@@ -100,7 +107,6 @@ func (s Settings) Check() error {
 		return err
 	}
 
-	signed := s.SSHSigners != "" || s.GPGKeys != ""
 	switch {
 	case !utf8.ValidString(s.URL + " " + s.Branch + " " + s.Path): // JSON would save other names
 		return errors.New("the URL, --branch and --path must be UTF-8; rename the branch or directory")
@@ -108,16 +114,41 @@ func (s Settings) Check() error {
 		return fmt.Errorf("--branch: %q is not the name of a branch", s.Branch)
 	case !filepath.IsLocal(s.subdirectory()) || strings.ContainsAny(s.Path, "\x00\n"):
 		return fmt.Errorf("--path: %q is not a relative path inside the source", s.Path)
-	case r.scheme == "oci" && s.Branch != "":
-		return errors.New("--branch: an OCI artifact has no branches; put its tag into the URL")
-	case r.scheme == "oci" && (signed || !s.NoSignatures):
-		return errors.New("flux does not verify the signatures of artifacts; confirm that with --no-signatures")
+	case r.scheme != "ssh" && (s.SSHKey != "" || s.KnownHosts != ""):
+		return errors.New("--ssh-key and --known-hosts need an SSH URL")
+	case r.scheme == "oci":
+		return s.checkForArtifact(r)
+	}
+	return s.checkForGit()
+}
+
+func (s Settings) checkForGit() error {
+	signed := s.SSHSigners != "" || s.GPGKeys != ""
+	switch {
+	case s.CosignKeys != "" || s.PlainHTTP:
+		return errors.New("--cosign-keys and --plain-http need an oci:// URL")
 	case signed && s.NoSignatures:
 		return errors.New("--no-signatures contradicts --ssh-signers and --gpg-keys")
 	case !signed && !s.NoSignatures:
 		return errors.New("choose whose commits to trust: --ssh-signers FILE, --gpg-keys FILE, or --no-signatures for all who can push")
-	case r.scheme != "ssh" && (s.SSHKey != "" || s.KnownHosts != ""):
-		return errors.New("--ssh-key and --known-hosts need an SSH URL")
+	}
+	return nil
+}
+
+func (s Settings) checkForArtifact(r remote) error {
+	switch {
+	case s.Branch != "":
+		return errors.New("--branch: an OCI artifact has no branches; put its tag into the URL")
+	case s.SSHSigners != "" || s.GPGKeys != "":
+		return errors.New("an OCI artifact has no signed commits; use --cosign-keys instead of --ssh-signers and --gpg-keys")
+	case s.CosignKeys != "" && s.NoSignatures:
+		return errors.New("--no-signatures contradicts --cosign-keys")
+	case s.CosignKeys == "" && !s.NoSignatures:
+		return errors.New("choose whose artifacts to trust: --cosign-keys FILE, or --no-signatures for all who can push")
+	}
+
+	if _, err := parseReference(r, s.PlainHTTP); err != nil {
+		return fmt.Errorf("the URL must have the form oci://HOST/REPOSITORY:TAG: %w", err)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -71,6 +72,8 @@ type Setup struct {
 	Confirm func() bool
 	// Admit may refuse the fetched documents in a directory before the daemon is started. It may be nil.
 	Admit func(ctx context.Context, dir string) error
+	// Changed says that the caller has changed the host already, so that Run must not report the opposite.
+	Changed bool
 
 	remote remote
 }
@@ -78,7 +81,7 @@ type Setup struct {
 // Check returns an error if the settings are invalid, or contradict each other.
 func (s Setup) Check() error {
 	if s.Deploy && s.NoSignatures {
-		return errors.New("--deploy lets commits run programs as root, so it needs a git repository with --ssh-signers or --gpg-keys")
+		return errors.New("--deploy lets commits run programs as root, so it needs --ssh-signers, --gpg-keys or --cosign-keys")
 	}
 	return errors.Join(s.Settings.Check(), s.Request.Check())
 }
@@ -99,19 +102,28 @@ func (s Setup) Run(ctx context.Context) (string, error) {
 	defer lock.Close()
 
 	// A Setup that was killed may have left the former settings there.
+	wasKilled := durable.HasEntry(s.stagedDir())
 	if err := s.salvageStaged(); err != nil {
 		return "", err
 	}
 	if err := s.stage(ctx); err != nil {
 		return "", errors.Join(err, os.RemoveAll(s.stagedDir()))
 	}
+	isRepetition := !s.Changed && !wasKilled && s.isStagedInstalled() && s.isFollowing(ctx)
+	former, _ := os.Readlink(filepath.Join(s.Dir, syncstate.Link))
 
+	// Even a repetition restarts the agent, because a person may have edited the settings since its start.
 	outcome, err := s.try(ctx)
 	if err != nil {
 		return "", err
 	}
 	if err := s.salvageStaged(); err != nil {
 		return "", err
+	}
+
+	if now, _ := os.Readlink(filepath.Join(s.Dir, syncstate.Link)); isRepetition && now == former {
+		s.say("Nothing changed: this host already has %s of %s", syncstate.Label(outcome.Revision), outcome.Source)
+		return outcome.Revision, nil
 	}
 	s.say("Fetched %s of %s", syncstate.Label(outcome.Revision), outcome.Source)
 
@@ -121,25 +133,39 @@ func (s Setup) Run(ctx context.Context) (string, error) {
 	if err := s.linkConfig(); err != nil {
 		return "", err
 	}
-	if err := s.Systemctl(ctx, "enable", "--now", Unit, daemonUnit); err != nil {
-		return "", err
+	if !s.runs(ctx, Unit) || !s.runs(ctx, daemonUnit) {
+		if err := s.Systemctl(ctx, "enable", "--now", Unit, daemonUnit); err != nil {
+			return "", err
+		}
+		s.say("Enabled and started %s and %s", Unit, daemonUnit)
 	}
-	s.say("Enabled and started %s and %s", Unit, daemonUnit)
 	return outcome.Revision, s.enableDeployer(ctx)
+}
+
+// isFollowing reports whether the link and the units are as Run leaves them.
+func (s *Setup) isFollowing(ctx context.Context) bool {
+	target, _ := os.Readlink(s.Config)
+	return target == filepath.Join(s.Dir, syncstate.Link) && s.Systemctl(ctx, "is-enabled", scriptTimer) != nil &&
+		s.runs(ctx, Unit) && s.runs(ctx, daemonUnit) && (!s.Deploy || s.runs(ctx, deployUnit))
+}
+
+// runs reports whether a unit is enabled and active.
+func (s *Setup) runs(ctx context.Context, unit string) bool {
+	return s.Systemctl(ctx, "is-enabled", unit) == nil && s.Systemctl(ctx, "is-active", unit) == nil
 }
 
 func (s *Setup) enableDeployer(ctx context.Context) error {
 	if s.NoSignatures && s.Systemctl(ctx, "is-enabled", deployUnit) == nil {
 		s.say("Without signatures, %s deploys no more commits", deployUnit)
 	}
-	if !s.Deploy {
+	if !s.Deploy || s.runs(ctx, deployUnit) {
 		return nil
 	}
 
 	if err := s.Systemctl(ctx, "enable", "--now", deployUnit); err != nil {
 		return err
 	}
-	s.say("Enabled and started %s: whoever can sign a commit is now root on this host", deployUnit)
+	s.say("Enabled and started %s: whoever can sign a revision is now root on this host", deployUnit)
 	return nil
 }
 
@@ -193,7 +219,7 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 			return outcome, nil
 		case outcome.MorePatience:
 			s.say("The server is slow; trying again with a longer time limit")
-		case outcome.Error == "" && strings.HasPrefix(outcome.Refused.Reason, notDescending):
+		case outcome.Error == "" && isRewrite(outcome.Refused.Reason):
 			outcome.Refused.Remedy = text.Command("if you mean to follow this history, add --accept-rewrite %s",
 				syncstate.Label(outcome.Refused.Revision))
 			return outcome, outcome.Err()
@@ -211,6 +237,11 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 			return outcome, err
 		}
 	}
+}
+
+// isRewrite reports whether --accept-rewrite overrides the reason of a refusal.
+func isRewrite(reason string) bool {
+	return strings.HasPrefix(reason, notDescending) || strings.HasPrefix(reason, notNewer)
 }
 
 // undo restores the former settings, and starts the unit that was running, if any. former may be nil.

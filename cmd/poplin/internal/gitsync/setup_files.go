@@ -10,9 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync/cosign"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -52,8 +54,8 @@ func (s *Setup) stage(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if name == sshSignersFile && !signerLine.Match(content) {
-			return fmt.Errorf("--ssh-signers: %s has no line such as \"ada@example.com ssh-ed25519 AAAA…\"", *field)
+		if err := checkKeys(name, *field, content); err != nil {
+			return err
 		}
 		if err := s.stageFile(name, content); err != nil {
 			return err
@@ -73,6 +75,28 @@ func (s *Setup) stage(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(s.stageFile(filepath.Base(s.SettingsFile), append(content, '\n')), flush(s.stagedDir(), "."))
+}
+
+// checkKeys returns an error if a file that should have trusted keys has none. name is that of its copy.
+func checkKeys(name, file string, content []byte) error {
+	switch name {
+	case sshSignersFile:
+		if !signerLine.Match(content) {
+			return fmt.Errorf("--ssh-signers: %s has no line such as \"ada@example.com ssh-ed25519 AAAA…\"", file)
+		}
+	case cosignKeysFile:
+		if _, err := cosign.ParseKeys(content); err != nil {
+			return fmt.Errorf("--cosign-keys: %s: %w", file, err)
+		}
+	}
+	return nil
+}
+
+// isStagedInstalled reports whether the host has all staged files already.
+func (s *Setup) isStagedInstalled() bool {
+	return !slices.ContainsFunc(entryNames(s.stagedDir()), func(name string) bool {
+		return !sameContent(filepath.Join(s.stagedDir(), name), filepath.Join(s.settingsDir(), name))
+	})
 }
 
 // salvageStaged removes the staged directory when it has the former settings. Their keys, and files that Setup has
@@ -152,6 +176,7 @@ func (s *Setup) chooseSSHFiles(ctx context.Context) error {
 		return err
 	}
 	s.SSHKey = key
+	s.Changed = true
 	s.say("Created the deploy key %s", key)
 	return nil
 }

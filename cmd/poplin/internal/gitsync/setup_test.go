@@ -98,6 +98,37 @@ func TestSetupNewHost(t *testing.T) {
 	}
 }
 
+func TestRepeatedSetupChangesNothing(t *testing.T) {
+	o := newOrigin(t)
+	h := newFakeHost(t)
+	s := Setup{Settings: o.settings()}
+
+	for _, step := range []struct {
+		what   string
+		change func()
+	}{
+		{"a new host", func() {}},
+		{"other settings", func() { s.Branch = "main" }},
+		{"a new commit", func() { o.commit(":") }},
+		{"a stopped daemon", func() { delete(h.active, daemonUnit) }},
+		{"a disabled agent", func() { delete(h.enabled, Unit) }},
+		{"a missing link", func() { check(t, os.Remove(h.Config)) }},
+		{"a new gossip key", func() { s.Changed = true }},
+	} {
+		step.change()
+		for _, isRepetition := range []bool{false, true} {
+			h.out.Reset()
+			h.follows(s, o.head())
+			s.Changed = false
+
+			out := h.out.String()
+			if strings.HasPrefix(out, "Nothing changed") != isRepetition || isRepetition && strings.Count(out, "\n") != 1 {
+				t.Errorf("%s, repeated %t:\n%s", step.what, isRepetition, out)
+			}
+		}
+	}
+}
+
 func TestSetupKeepsTheDocuments(t *testing.T) {
 	o := newOrigin(t)
 	h := newFakeHost(t)

@@ -43,6 +43,7 @@ type Setup struct {
 	Branch string `json:"branch,omitempty"`
 	Path   string `json:"path,omitempty"`
 	Trust
+	PlainHTTP bool `json:"plainHTTP,omitempty"`
 
 	SSHKey     []byte `json:"sshKey,omitempty"`
 	KnownHosts []byte `json:"knownHosts,omitempty"`
@@ -57,10 +58,13 @@ type Setup struct {
 type Trust struct {
 	SSHSigners   []byte `json:"sshSigners,omitempty"`
 	GPGKeys      []byte `json:"gpgKeys,omitempty"`
+	CosignKeys   []byte `json:"cosignKeys,omitempty"`
 	NoSignatures bool   `json:"noSignatures,omitempty"`
 }
 
-func (t Trust) isChosen() bool { return t.SSHSigners != nil || t.GPGKeys != nil || t.NoSignatures }
+func (t Trust) isChosen() bool {
+	return t.SSHSigners != nil || t.GPGKeys != nil || t.CosignKeys != nil || t.NoSignatures
+}
 
 // file pairs the path of a file with its content.
 type file struct {
@@ -73,6 +77,7 @@ func (s *Setup) files(settings *gitsync.Settings, gossipKey *string) []file {
 	return []file{
 		{"ssh-signers", &settings.SSHSigners, &s.SSHSigners},
 		{"gpg-keys", &settings.GPGKeys, &s.GPGKeys},
+		{"cosign-keys", &settings.CosignKeys, &s.CosignKeys},
 		{"ssh-key", &settings.SSHKey, &s.SSHKey},
 		{"known-hosts", &settings.KnownHosts, &s.KnownHosts},
 		{"gossip-key", gossipKey, &s.GossipKey},
@@ -81,7 +86,8 @@ func (s *Setup) files(settings *gitsync.Settings, gossipKey *string) []file {
 
 // Pack reads the files that some settings name. gossipKey may be "".
 func Pack(settings gitsync.Settings, gossipKey string) (s Setup, err error) {
-	s = Setup{URL: settings.URL, Branch: settings.Branch, Path: settings.Path, Trust: Trust{NoSignatures: settings.NoSignatures}}
+	s = Setup{URL: settings.URL, Branch: settings.Branch, Path: settings.Path, PlainHTTP: settings.PlainHTTP}
+	s.NoSignatures = settings.NoSignatures
 
 	for _, f := range s.files(&settings, &gossipKey) {
 		if *f.path == "" {
@@ -96,7 +102,7 @@ func Pack(settings gitsync.Settings, gossipKey string) (s Setup, err error) {
 
 // Unpack is the reverse of Pack. It writes the files into a private directory.
 func (s Setup) Unpack(dir string) (settings gitsync.Settings, gossipKey string, err error) {
-	settings = gitsync.Settings{URL: s.URL, Branch: s.Branch, Path: s.Path, NoSignatures: s.NoSignatures}
+	settings = gitsync.Settings{URL: s.URL, Branch: s.Branch, Path: s.Path, NoSignatures: s.NoSignatures, PlainHTTP: s.PlainHTTP}
 
 	for _, f := range s.files(&settings, &gossipKey) {
 		if *f.content != nil {
@@ -118,18 +124,25 @@ func (s *Setup) Keep(former Setup) {
 
 	s.URL = cmp.Or(s.URL, former.URL)
 	s.Path = cmp.Or(s.Path, former.Path)
-	if !strings.HasPrefix(s.URL, "oci://") {
+	isArtifact := strings.HasPrefix(s.URL, "oci://")
+	if !isArtifact {
 		s.Branch = cmp.Or(s.Branch, former.Branch)
+	}
+	if s.URL == former.URL {
+		s.PlainHTTP = s.PlainHTTP || former.PlainHTTP
 	}
 
 	if !s.isChosen() {
 		s.NoSignatures = former.NoSignatures
 	}
-	if !s.NoSignatures && s.SSHSigners == nil {
+	if !s.NoSignatures && !isArtifact && s.SSHSigners == nil {
 		s.SSHSigners = former.SSHSigners
 	}
-	if !s.NoSignatures && s.GPGKeys == nil {
+	if !s.NoSignatures && !isArtifact && s.GPGKeys == nil {
 		s.GPGKeys = former.GPGKeys
+	}
+	if !s.NoSignatures && isArtifact && s.CosignKeys == nil {
+		s.CosignKeys = former.CosignKeys
 	}
 
 	server, isSSH := gitsync.SSHServerOf(s.URL)

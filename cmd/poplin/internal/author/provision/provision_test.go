@@ -75,6 +75,30 @@ func TestHostKeepsWhatTheUserDoesNotName(t *testing.T) {
 	}
 }
 
+func TestHostKeepsTheSettingsOfAnArtifact(t *testing.T) {
+	own := Setup{URL: "oci://a/b", PlainHTTP: true, Trust: Trust{CosignKeys: []byte("team")}}
+
+	var got Setup
+	got.Keep(own)
+	settings, _, err := got.Unpack(t.TempDir())
+	if err == nil {
+		got, err = Pack(settings, "")
+	}
+	if err != nil || !reflect.DeepEqual(got, own) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+
+	got = Setup{URL: "oci://c/d"}
+	if got.Keep(own); string(got.CosignKeys) != "team" || got.PlainHTTP {
+		t.Errorf("with another registry: %+v", got)
+	}
+
+	got = Setup{URL: own.URL, Trust: own.Trust}
+	if got.Keep(Setup{URL: "git@a:b", Trust: Trust{SSHSigners: []byte("ada")}}); got.SSHSigners != nil {
+		t.Errorf("after git: %+v", got)
+	}
+}
+
 func TestDifference(t *testing.T) {
 	const commit = "git add -A; git -c user.name=Ada commit -q --allow-empty -m m; "
 	for commands, want := range map[string]string{

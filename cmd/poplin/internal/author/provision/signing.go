@@ -121,6 +121,9 @@ func (t Trust) Describe(ctx context.Context) (lines []string) {
 	if t.NoSignatures {
 		return []string{"whoever can push"}
 	}
+	if t.CosignKeys != nil {
+		return []string{"whoever can sign with these keys of cosign:\n" + strings.TrimSpace(string(text.Decode(t.CosignKeys)))}
+	}
 
 	signers := text.Decode(t.SSHSigners)
 	for line := range strings.Lines(string(signers)) {

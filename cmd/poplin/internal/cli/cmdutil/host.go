@@ -67,5 +67,5 @@ func ErrNeedsLinux(command, remedy string) error {
 
 const (
 	SyncDirUsage       = "directory of the clone, the documents and the link to them"
-	AcceptRewriteUsage = "accept this `commit` although it does not descend from the installed one"
+	AcceptRewriteUsage = "accept this `commit` although it does not descend from the installed one, or this older artifact"
 )

@@ -35,6 +35,8 @@ func sourceFlags(flags *pflag.FlagSet, s *gitsync.Settings) {
 	flags.StringVar(&s.Path, "path", "", "`directory` of the documents in the source (default: the top)")
 	flags.StringVar(&s.SSHSigners, "ssh-signers", "", "trust commits that are signed by an SSH key in this `file`, with lines of NAME KEY")
 	flags.StringVar(&s.GPGKeys, "gpg-keys", "", "trust commits that are signed by a GPG key in this `file`, as gpg --export writes it")
+	flags.StringVar(&s.CosignKeys, "cosign-keys", "", "trust artifacts that are signed by a public key in this `file`, such as cosign.pub")
+	flags.BoolVar(&s.PlainHTTP, "plain-http", false, "allow a registry without HTTPS")
 	flags.BoolVar(&s.NoSignatures, "no-signatures", false, "trust whoever can write to the source")
 	flags.StringVar(&s.SSHKey, "ssh-key", "", "`file` of the private deploy key, without a passphrase")
 	flags.StringVar(&s.KnownHosts, "known-hosts", "", "`file` with the host key of the SSH server")

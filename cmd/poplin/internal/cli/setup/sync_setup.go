@@ -26,6 +26,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // syncSetupFlags are the flags of sync setup.
@@ -49,12 +50,15 @@ It copies the files that the flags name to /etc/poplin/sync, and has the agent
 fetch. Only if that succeeds, it replaces /etc/poplin/config by a link, keeps
 the former directory, starts the daemon, and waits until that has the revision.
 
-One of --ssh-signers, --gpg-keys and --no-signatures is required. Without
---ssh-key, it creates a deploy key for an SSH server. If URL is -, it is read
-from standard input, which keeps credentials out of the list of processes.
+A repetition that has nothing to do prints a line that starts "Nothing changed".
+
+Git needs --ssh-signers, --gpg-keys or --no-signatures, and an artifact needs
+--cosign-keys or --no-signatures. Without --ssh-key, it creates a deploy key for
+an SSH server. If URL is -, it is read from standard input, which keeps
+credentials out of the list of processes.
 
 With --deploy, the host also runs its Projects with docker compose. Whoever can
-sign a commit is then root on it. A later setup without the flag leaves that on;
+sign is then root on it. A later setup without the flag leaves that on;
 "systemctl disable --now poplin-deploy" ends it.
 
 With --host, it sets up that host, with the files of this machine. What you do
@@ -68,7 +72,7 @@ The exit code is 3 if the newest revision is refused, and 7 if it is held back.`
   poplin sync setup git@git.example.com:network.git --ssh-signers signers \
     --accept-host-key --gossip-key gossip.key
   poplin sync setup - --path network --gpg-keys keys.asc <url-with-token
-  poplin sync setup oci://oci.example.com/network:main --no-signatures`,
+  poplin sync setup oci://oci.example.com/network:main --cosign-keys cosign.pub`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: f.run,
 	}
@@ -76,7 +80,7 @@ The exit code is 3 if the newest revision is refused, and 7 if it is held back.`
 	sourceFlags(c.Flags(), &f.Settings)
 	c.Flags().BoolVar(&f.AcceptHostKey, "accept-host-key", false, "trust the host key that the SSH server presents now, and print it")
 	c.Flags().StringVar(&f.AcceptRewrite, "accept-rewrite", "", cmdutil.AcceptRewriteUsage)
-	c.Flags().BoolVar(&f.Deploy, "deploy", false, "enable poplin-deploy, which runs the Projects of signed commits")
+	c.Flags().BoolVar(&f.Deploy, "deploy", false, "enable poplin-deploy, which runs the Projects of signed commits or artifacts")
 	c.Flags().StringVar(&f.gossipKey, "gossip-key", "", "`file` to install as "+cmdutil.DefaultKeyFile+" on a new host")
 	c.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "maximum time to wait for the daemon")
 	cmdutil.AddRemoteFlags(c, "set up `[USER@]HOST` through ssh")
@@ -125,6 +129,7 @@ func (f *syncSetupFlags) runHere(c *cobra.Command) (err error) {
 	// A daemon that runs without a key has unencrypted gossip.
 	daemon := api.NewClient(cmdutil.DefaultRunDir)
 	if _, err := daemon.Status(c.Context()); err != nil || f.gossipKey != "" {
+		f.Changed = f.Changed || !durable.Exists(cmdutil.DefaultKeyFile)
 		if err := InstallGossipKey(f.gossipKey, cmdutil.DefaultKeyFile); err != nil {
 			return exit.With(exit.Runtime, err)
 		}

@@ -115,17 +115,22 @@ func (r *setupRequest) join(c *cobra.Command, h remote.Host, host provision.Host
 	return member, exit.With(exit.Runtime, r.Join(host, member))
 }
 
-// clearEmptyFlags lets a flag without a value take back what the host has.
+// clearEmptyFlags lets a flag without a value, or --plain-http=false, take back what the host has.
 func (r *setupRequest) clearEmptyFlags(c *cobra.Command) {
 	for name, reset := range map[string]func(){
 		"branch":      func() { r.Branch = "" },
 		"path":        func() { r.Path = "" },
 		"ssh-signers": func() { r.SSHSigners = nil },
 		"gpg-keys":    func() { r.GPGKeys = nil },
+		"cosign-keys": func() { r.CosignKeys = nil },
 	} {
 		if f := c.Flag(name); f.Changed && f.Value.String() == "" {
 			reset()
 		}
+	}
+
+	if f := c.Flag("plain-http"); f.Changed && f.Value.String() == "false" {
+		r.PlainHTTP = false
 	}
 }
 
