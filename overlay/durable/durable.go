@@ -10,6 +10,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Replace atomically replaces a file, with mode 0600. Readers see either the old
@@ -66,6 +68,22 @@ func Remove(path string) error {
 
 func temporary(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
+}
+
+// Flush writes files and directories below dir to the disk. Concurrent calls of fsync share the commits of a journal.
+func Flush(dir string, names ...string) error {
+	var group errgroup.Group
+	group.SetLimit(16)
+	for _, name := range names {
+		group.Go(func() error {
+			f, err := os.Open(filepath.Join(dir, name))
+			if err != nil {
+				return err
+			}
+			return errors.Join(f.Sync(), f.Close())
+		})
+	}
+	return group.Wait()
 }
 
 // Exists reports whether a path leads to a file or a directory.

@@ -1,0 +1,307 @@
+package push
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"unicode/utf8"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// Limits of a push, with the files that are no documents. A few links to folders with more links can stand for any number of files.
+const (
+	maxFiles = 100_000
+	maxBytes = 1 << 30
+)
+
+// lister finds the files of a directory. All paths on this machine are absolute, and have no links in their folders.
+type lister struct {
+	dir string
+	// top is the root of the clone that has dir, or "". isIgnored says that this clone ignores dir as a whole.
+	top       string
+	isIgnored bool
+
+	own     []string        // the entries below dir that git does not ignore, sorted
+	tracked map[string]bool // in the whole clone; nil until a link leaves dir
+
+	origins map[string]string // the path on this machine of each file, by its name on hosts
+	visited int
+	bytes   int64
+}
+
+// list returns a lister that has found all files.
+func list(ctx context.Context, dir string) (l *lister, err error) {
+	l = &lister{origins: map[string]string{}}
+	if l.dir, err = filepath.Abs(dir); err == nil {
+		l.dir, err = filepath.EvalSymlinks(l.dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	// The repositories of / and /etc, as of etckeeper, do not version the documents.
+	for top := l.dir; top != "/" && top != "/etc" && l.top == ""; top = filepath.Dir(top) {
+		if durable.HasEntry(filepath.Join(top, ".git")) {
+			l.top = top
+		}
+	}
+
+	l.isIgnored = l.top != "" && l.top != l.dir && isIgnoredByGit(ctx, l.dir)
+	if l.top == "" || l.isIgnored {
+		l.own, err = listWithoutGit(l.dir, nil)
+	} else {
+		l.own, err = listWithGit(ctx, l.dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	slices.Sort(l.own)
+	return l, l.addAll(ctx, ".", l.dir, l.own, nil)
+}
+
+func isIgnoredByGit(ctx context.Context, name string) bool {
+	_, err := clone.Git(ctx, filepath.Dir(name), "check-ignore", "--quiet", "./"+filepath.Base(name))
+	return err == nil
+}
+
+// askGit returns the paths that `git ls-files` prints in a folder. Without an answer, nobody knows which files are secret.
+func askGit(ctx context.Context, dir string, args ...string) (names []string, err error) {
+	out, err := clone.Git(ctx, dir, append([]string{"ls-files", "-z"}, args...)...)
+	if failure, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = errors.New(strings.TrimSpace(string(failure.Stderr)))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s is in a clone, but git cannot tell which files it ignores: %w", dir, err)
+	}
+
+	for name := range strings.SplitSeq(out, "\x00") {
+		if name != "" {
+			names = append(names, filepath.Join(dir, name))
+		}
+	}
+	return slices.Compact(names), nil // git lists a file with a conflict several times
+}
+
+// listWithGit returns the entries below a folder that git does not ignore, with those of submodules and other inner clones.
+func listWithGit(ctx context.Context, dir string) (entries []string, err error) {
+	names, err := askGit(ctx, dir, "--cached", "--others", "--exclude-standard")
+	if err != nil {
+		return nil, err
+	}
+
+	for _, name := range names {
+		// git also lists deleted files, and those whose folder has become a link.
+		info, err := os.Lstat(name)
+		parent, _ := filepath.EvalSymlinks(filepath.Dir(name))
+
+		switch {
+		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
+		case err != nil:
+			return nil, err
+		case parent != filepath.Dir(name):
+		case !info.IsDir():
+			entries = append(entries, name)
+		case name != dir && durable.HasEntry(filepath.Join(name, ".git")):
+			inner, err := listWithGit(ctx, name)
+			if err != nil {
+				return nil, err
+			}
+			entries = append(entries, inner...)
+		}
+	}
+	return entries, nil
+}
+
+// gitignore has the patterns of the .gitignore in a folder.
+type gitignore struct {
+	dir string
+	source.Filter
+}
+
+// listWithoutGit returns the entries below a folder that no .gitignore lists. `poplin init` writes one before there is a clone.
+func listWithoutGit(dir string, outer []gitignore) (entries []string, err error) {
+	file := filepath.Join(dir, ".gitignore")
+	patterns, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+
+	filter, err := source.ParseFilter(patterns)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	filters := append(slices.Clip(outer), gitignore{dir, filter})
+
+	found, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, entry := range found {
+		name := filepath.Join(dir, entry.Name())
+		ignores := func(g gitignore) bool { return g.Ignores(relative(g.dir, name), entry.IsDir()) }
+
+		switch {
+		case entry.Name() == ".git" || slices.ContainsFunc(filters, ignores):
+		case len(entries) > maxFiles:
+			return nil, errTooLarge
+		case !entry.IsDir():
+			entries = append(entries, name)
+		default:
+			inner, err := listWithoutGit(name, filters)
+			if err != nil {
+				return nil, err
+			}
+			entries = append(entries, inner...)
+		}
+	}
+	return entries, nil
+}
+
+func relative(dir, name string) string {
+	rest, _ := filepath.Rel(dir, name) // both are absolute
+	return rest
+}
+
+func isWithin(dir, name string) bool { return dir != "" && filepath.IsLocal(relative(dir, name)) }
+
+var errTooLarge = fmt.Errorf("a push has at most %d files and %d MiB; list what hosts do not need in .gitignore", maxFiles, maxBytes>>20)
+
+// addAll adds entries at or below a path. On hosts, that path has the name as. via has the links that have led to it.
+func (l *lister) addAll(ctx context.Context, as, from string, entries, via []string) error {
+	for _, entry := range entries {
+		name := path.Join(as, relative(from, entry))
+		if top, _, _ := strings.Cut(name, "/"); top == source.PushDir { // the directory was copied from a host
+			continue
+		}
+
+		info, err := os.Lstat(entry)
+		switch l.visited++; {
+		case err != nil:
+		case l.visited > maxFiles || l.bytes+info.Size() > maxBytes:
+			err = errTooLarge
+		case !utf8.ValidString(name):
+			err = fmt.Errorf("the name %q is not UTF-8; rename the file", name)
+		case info.Mode().Type() == fs.ModeSymlink:
+			err = l.addLink(ctx, name, entry, via)
+		case info.Mode().IsRegular():
+			l.origins[name] = entry
+			l.bytes += info.Size()
+		case source.IsDocument(name):
+			err = fmt.Errorf("%s is no regular file; remove it", name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addLink adds the files to which a link leads.
+func (l *lister) addLink(ctx context.Context, name, link string, via []string) error {
+	refuse := func(what string) error {
+		return fmt.Errorf("the symbolic link %s %s", relative(l.dir, link), what)
+	}
+
+	target, err := filepath.EvalSymlinks(link)
+	switch {
+	case err != nil && !strings.HasPrefix(filepath.Base(link), ".#"):
+		return refuse("leads nowhere; remove it, or correct it")
+	case err != nil: // Emacs locks a file with such a link
+		return nil
+	case slices.Contains(via, link):
+		return refuse("leads back to itself")
+	case !isWithin(l.dir, target) && l.top == "":
+		return refuse("leaves the directory, which is in no git clone; run `git init` in a folder above both, and `git add`")
+	case !isWithin(l.dir, target) && !isWithin(l.top, target):
+		return refuse("leaves the clone; move its target there")
+	}
+
+	entries, err := l.entriesAt(ctx, target)
+	if err != nil {
+		return refuse("leads to " + err.Error())
+	}
+	return l.addAll(ctx, name, target, entries, append(slices.Clip(via), link))
+}
+
+// entriesAt returns the entries at or below the target of a link. Outside of the directory, git must track them.
+func (l *lister) entriesAt(ctx context.Context, target string) (entries []string, err error) {
+	if isWithin(l.dir, target) {
+		start, _ := slices.BinarySearch(l.own, target)
+		for _, entry := range l.own[start:] {
+			if !strings.HasPrefix(entry, target) {
+				break
+			}
+			if isWithin(target, entry) {
+				entries = append(entries, entry)
+			}
+		}
+	} else if entries, err = l.trackedAt(ctx, target); err != nil {
+		return nil, err
+	}
+
+	if len(entries) == 0 {
+		return nil, fmt.Errorf("%s, which git ignores or which has no files", relative(l.dir, target))
+	}
+	return entries, nil
+}
+
+func (l *lister) trackedAt(ctx context.Context, target string) (entries []string, err error) {
+	if l.tracked == nil {
+		names, err := askGit(ctx, l.top, "--cached", "--recurse-submodules")
+		if err != nil {
+			return nil, err
+		}
+
+		l.tracked = make(map[string]bool, len(names))
+		for _, name := range names {
+			l.tracked[name] = true
+		}
+	}
+
+	entries = []string{target}
+	if info, err := os.Stat(target); err == nil && info.IsDir() {
+		if entries, err = listWithGit(ctx, target); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, entry := range entries {
+		if !l.tracked[entry] {
+			return nil, fmt.Errorf("%s, which git does not track; run `git add`", relative(l.dir, entry))
+		}
+	}
+	return entries, nil
+}
+
+// commit returns the commit that has exactly the listed files, or "".
+func (l *lister) commit(ctx context.Context) string {
+	if l.top == "" || l.isIgnored {
+		return ""
+	}
+
+	// The first call finds new files in the directory, and the second one edits of the links' targets.
+	own, ownErr := clone.Git(ctx, l.dir, "status", "--porcelain", "--untracked-files=normal", ".")
+	shared, sharedErr := "", error(nil)
+	if l.tracked != nil {
+		shared, sharedErr = clone.Git(ctx, l.top, "status", "--porcelain", "--untracked-files=no")
+	}
+
+	head, err := clone.Git(ctx, l.dir, "rev-parse", "--verify", "--quiet", "HEAD")
+	if errors.Join(ownErr, sharedErr, err) != nil || own+shared != "" {
+		return ""
+	}
+	return strings.TrimSpace(head)
+}

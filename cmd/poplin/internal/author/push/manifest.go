@@ -1,0 +1,106 @@
+// Package push has the files of `poplin push`: which ones the user's machine sends, and how a host replaces its own by them.
+//
+//	manifest.go  describes files by their checksums
+//	list.go      finds the files that git does not ignore, and the targets of links
+//	copy.go      copies them, so that the command validates exactly what it sends
+//	change.go    compares them with the directory of a host
+//	journal.go   changes that directory, all or nothing
+//
+// A host does not swap its directory for a new one. That would cut off the mounts of containers, and could not
+// move the files of other programs atomically.
+package push
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// File describes the content of a regular file.
+type File struct {
+	Sum          string `json:"sha256"`
+	Size         int64  `json:"size"`
+	IsExecutable bool   `json:"executable,omitempty"`
+}
+
+func (f File) mode() fs.FileMode {
+	if f.IsExecutable {
+		return 0o755
+	}
+	return 0o644
+}
+
+// Manifest has the files of a directory by their paths.
+type Manifest map[string]File
+
+// folders returns the paths of all folders that have the files.
+func (m Manifest) folders() map[string]bool {
+	folders := map[string]bool{}
+	for name := range m {
+		for dir := path.Dir(name); dir != "." && !folders[dir]; dir = path.Dir(dir) {
+			folders[dir] = true
+		}
+	}
+	return folders
+}
+
+// check returns an error if a path is not below the directory, is in the way of another one, or is that of the journal.
+func (m Manifest) check() error {
+	for name := range m {
+		if top, _, _ := strings.Cut(name, "/"); !fs.ValidPath(name) || name == "." || top == source.PushDir {
+			return fmt.Errorf("%q is no valid name for a file", name)
+		}
+	}
+
+	for name := range m.folders() {
+		if _, isFile := m[name]; isFile {
+			return fmt.Errorf("%q is the name of a file and of a folder", name)
+		}
+	}
+	return nil
+}
+
+// describe copies content to a writer, and returns its checksum and size.
+func describe(to io.Writer, content io.Reader) (File, error) {
+	hash := sha256.New()
+	size, err := io.Copy(io.MultiWriter(to, hash), content)
+	return File{Sum: fmt.Sprintf("%x", hash.Sum(nil)), Size: size}, err
+}
+
+// otherDocuments returns the entries of a directory from which a daemon would read documents, although the manifest lacks them.
+// It also returns the folders that it has no permission to read.
+func (m Manifest) otherDocuments(dir fs.FS, filter source.Filter) (others, unreadable []string, err error) {
+	folders := m.folders()
+
+	err = fs.WalkDir(dir, ".", func(name string, entry fs.DirEntry, err error) error {
+		_, isSent := m[name]
+
+		switch {
+		case errors.Is(err, fs.ErrPermission):
+			unreadable = append(unreadable, name)
+		case err != nil || name == ".":
+			return err
+		case isSent || strings.HasPrefix(entry.Name(), ".") || filter.Ignores(name, entry.IsDir()):
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+		case entry.IsDir() || folders[name]:
+		case source.IsDocument(name) || entry.Type() == fs.ModeSymlink && !isFile(dir, name):
+			others = append(others, name)
+		}
+		return nil
+	})
+	return others, unreadable, err
+}
+
+// isFile reports whether a link leads to something that cannot be a folder of documents.
+func isFile(dir fs.FS, name string) bool {
+	info, err := fs.Stat(dir, name)
+	return err == nil && !info.IsDir()
+}
