@@ -171,10 +171,14 @@ const Group = "poplin"
 // AnnotationPrefix is the prefix of Poplin's own annotations.
 const AnnotationPrefix = Group + "/"
 
+// PushHostAnnotation of a Node has the login with which `poplin push` reaches its host. It lacks AnnotationPrefix,
+// so that hosts of release 0.5.0 accept it.
+const PushHostAnnotation = "push.poplin/host"
+
 // Meta is the metadata of a document.
 type Meta struct {
 	Name        // Namespace is "default" if not specified, and "" for Cluster, Node, Subnet and Namespace
 	Labels      map[string]string
-	Annotations map[string]string // those that start with poplin/ or data.poplin/
+	Annotations map[string]string // those that start with poplin/ or data.poplin/, and PushHostAnnotation
 	Place       Place             // of the document's first key
 }

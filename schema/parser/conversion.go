@@ -37,7 +37,7 @@ func metaOf(n *syntax.Node, kind documentKind, file string) schema.Meta {
 		out.Namespace = cmp.Or(m.String("namespace"), "default")
 	}
 	for key, value := range m.Strings("annotations") {
-		if strings.HasPrefix(key, schema.AnnotationPrefix) || strings.HasPrefix(key, dataAnnotationPrefix) {
+		if strings.HasPrefix(key, schema.AnnotationPrefix) || strings.HasPrefix(key, dataAnnotationPrefix) || key == schema.PushHostAnnotation {
 			if out.Annotations == nil {
 				out.Annotations = map[string]string{}
 			}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 )
 
 // TestNewKeyFile checks that a key file is private and never overwritten: nodes
@@ -23,7 +23,7 @@ func TestNewKeyFile(t *testing.T) {
 	info, err := os.Stat(path)
 	must(t, err)
 	decoded, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(string(key), "\n"))
-	if err != nil || len(decoded) != setup.KeySize || info.Mode() != 0o600 {
+	if err != nil || len(decoded) != provision.GossipKeySize || info.Mode() != 0o600 {
 		t.Errorf("%q, mode %v: %v", key, info.Mode(), err)
 	}
 	if _, stderr, code := poplin(t, "key", "new", path); code != exit.Runtime {

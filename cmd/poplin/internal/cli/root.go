@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/project"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/push"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
@@ -39,12 +40,13 @@ Exit codes:
   0  success
   1  plan: there are changes; allocate: there are lines to add;
      status --check: the node is not in sync or has a critical problem;
-     status --check --strict: also if the cluster has an alert
+     status --check --strict: also if the cluster has an alert;
+     push: a harmful plan was not confirmed
   2  invalid command line
   3  invalid documents; status --check: a revision is rejected or refused;
      sync: a revision is refused
   4  runtime error, such as a timeout or no answer from the daemon
-  7  status --check: a revision is held back, blocked or rolled back
+  7  push, status --check: a revision is held back, blocked or rolled back
 exec, lab exec and project exec return the exit code of their command.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -73,6 +75,7 @@ func addCommands(root *cobra.Command, program cmdutil.Options) {
 		newSiteCommand(),
 		validate.NewCommand(),
 		plan.NewCommand(program),
+		push.NewCommand(),
 		cmdutil.Forwarded(wait.NewCommand(), program),
 		cmdutil.Forwarded(status.NewCommand(), program),
 		project.NewCommand(),

@@ -96,7 +96,7 @@ func TestHelpBeginsWithTheCommandsOfAFirstMonth(t *testing.T) {
 	_, groups, _ := strings.Cut(out, "Start with these:\n")
 	first, _, _ := strings.Cut(groups, "\n\n")
 
-	if got := strings.Join(findAll(`(?m)^  (\w+)`, first), " "); got != "enroll init lab plan project site status sync ui validate wait" {
+	if got := strings.Join(findAll(`(?m)^  (\w+)`, first), " "); got != "enroll init lab plan project push site status sync ui validate wait" {
 		t.Errorf("the first group has %q:\n%s", got, out)
 	}
 	for _, c := range newRootCommand(cmdutil.Options{}).Commands() {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
@@ -92,8 +93,8 @@ func runSyncAgent(t *testing.T, origin, dir string) {
 
 func TestInstallGossipKey(t *testing.T) {
 	t.Chdir(t.TempDir())
-	key := setup.NewKey()
-	files := map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": setup.NewKey(), "text": []byte("text\n")}
+	key := provision.NewGossipKey()
+	files := map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": provision.NewGossipKey(), "text": []byte("text\n")}
 	for name, content := range files {
 		if err := cmdutil.CreateFile(name, content, 0o644); err != nil {
 			t.Fatal(err)

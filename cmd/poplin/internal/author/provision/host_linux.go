@@ -25,15 +25,40 @@ const (
 	notifySettings  = "/etc/poplin/notify/settings.json"
 )
 
-var nodeVariable = regexp.MustCompile(`(?m)^\s*POPLIN_NODE=["']?([\w.-]+)`)
+var assignment = regexp.MustCompile(`(?m)^\s*(\w+)=["']?([^\s"']+)`)
 
-// ConfiguredNode returns the name that the settings of the daemon's unit give this host, or "".
-func ConfiguredNode() (name string) {
+// Configured returns the value that the settings of the daemon's unit give a variable, or "".
+func Configured(variable string) (value string) {
 	content, _ := os.ReadFile(daemonVariables) // the unit does not need the file
-	for _, match := range nodeVariable.FindAllSubmatch(content, -1) {
-		name = string(match[1])
+	for _, match := range assignment.FindAllStringSubmatch(string(content), -1) {
+		if match[1] == variable {
+			value = match[2]
+		}
 	}
-	return name
+	return value
+}
+
+// ConfiguredNode returns the name that those settings give this host, or "".
+func ConfiguredNode() string { return Configured("POPLIN_NODE") }
+
+// LocalAddresses returns the addresses of all links.
+func LocalAddresses() (addresses []netip.Addr, err error) {
+	found, err := net.InterfaceAddrs()
+	for _, a := range found {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			addresses = append(addresses, prefix.Addr())
+		}
+	}
+	return addresses, err
+}
+
+// PublicKey returns the WireGuard key of this host, or "" if it has none yet.
+func PublicKey(stateDir string) (string, error) {
+	keys, err := wireguard.OpenKeys(stateDir)
+	if err != nil {
+		return "", err
+	}
+	return keys.Public(), nil
 }
 
 // ReadHost describes this host, and changes nothing.
@@ -43,18 +68,14 @@ func ReadHost(ctx context.Context, node, stateDir, gossipKey string) (Host, erro
 		return h, errors.New("only root can set up a host")
 	}
 
-	addresses, addressErr := net.InterfaceAddrs()
-	keys, err := wireguard.OpenKeys(stateDir)
+	addresses, addressErr := LocalAddresses()
+	publicKey, err := PublicKey(stateDir)
 	if err := cmp.Or(addressErr, err); err != nil {
 		return h, err
 	}
 
-	h.PublicKey = keys.Public()
-	for _, a := range addresses {
-		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
-			h.Addresses = append(h.Addresses, prefix.Addr())
-		}
-	}
+	h.PublicKey = publicKey
+	h.Addresses = addresses
 
 	var settings gitsync.Settings
 	if durable.Exists(gitsync.DefaultSettings) {

@@ -134,10 +134,9 @@ func (h Host) newSession(ctx context.Context, options, args []string) (*session,
 		words = append(words, quote(arg))
 	}
 
-	// The first three undo settings that people have for their shells.
-	options = slices.Concat([]string{
-		"-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=10",
-	}, h.Options, options)
+	// The first three undo settings that people have for their shells. Of the values for an option -o, ssh takes the first.
+	options = slices.Concat([]string{"-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes"}, h.Options, options,
+		[]string{"-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=10"})
 
 	s := &session{ctx: ctx, host: h}
 	s.messages = &lineWriter{write: s.passMessage}

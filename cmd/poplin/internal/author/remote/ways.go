@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/user"
 	"slices"
 	"strings"
 	"time"
@@ -62,6 +63,37 @@ func (h Host) WaysTo(ctx context.Context, n Node) []Host {
 	through := slices.Concat(known, unknown)[0]
 	through.Options = append([]string{"-o", "ProxyCommand=" + h.proxyCommand(ctx, n)}, through.Options...)
 	return append([]Host{through}, known[:min(len(known), 1)]...)
+}
+
+// DirectWays returns the logins to try for a node without passing through another one, the best one first.
+// They are those of root, unless the user's settings of ssh name a user, or sudo is to be used.
+func DirectWays(ctx context.Context, n Node, sudo bool) []Host {
+	defaults := readSettings(ctx, "unconfigured.invalid")
+	local, _ := user.Current()
+
+	var known, unknown []Host
+	for _, name := range lists.Without([]string{n.Name, n.Address}, []string{""}) {
+		own := readSettings(ctx, name)
+		way := Host{Destination: name, Sudo: sudo}
+		if !sudo && (own.user == "" || local != nil && own.user == local.Username) {
+			way.Destination = "root@" + name
+		}
+
+		switch {
+		case own.hostName != name || own.proxy != defaults.proxy:
+			return []Host{way}
+		case own.knows(ctx, own.port):
+			known = append(known, way)
+		default:
+			unknown = append(unknown, way)
+		}
+	}
+
+	if len(known) > 0 {
+		return known
+	}
+	slices.Reverse(unknown) // a bare name may lead to a stranger, whose key the user would be asked to accept
+	return unknown
 }
 
 // proxyCommand returns the command with which ssh reaches a node through h. Unlike ProxyJump, it needs no port forwarding.

@@ -13,7 +13,7 @@ import (
 // Exit codes of all commands. exec and lab exec also have those of env(1).
 const (
 	Done        = 0
-	Differences = 1 // plan, status --check and allocate only
+	Differences = 1 // plan, push, status --check and allocate only
 	Usage       = 2
 	Invalid     = 3   // invalid documents; status --check: revision rejected
 	Runtime     = 4   // kernel, daemon not reachable, time-out

@@ -280,6 +280,11 @@ func (p *planCommand) planOn(c *cobra.Command, h remote.Host, tree api.Tree) (ap
 	return api.NewClientOver(tunnel.Dial).Plan(c.Context(), &tree)
 }
 
+// Here returns the plan of this host for a tree.
+func Here(c *cobra.Command, host cmdutil.HostFlags, tree api.Tree) (api.Plan, error) {
+	return (&planCommand{host: host, node: host.Node}).planHere(c, &tree)
+}
+
 // planHere plans by the daemon, else locally. tree is nil for the directory of the daemon.
 func (p *planCommand) planHere(c *cobra.Command, tree *api.Tree) (api.Plan, error) {
 	plan, err := api.NewClient(p.host.RunDir).Plan(c.Context(), tree)

@@ -16,7 +16,7 @@ import (
 
 // writeReview prints a plan against a base. Of the operations, it prints only the numbers.
 func writeReview(w io.Writer, p api.Plan, verbose bool) error {
-	writeFindings(w, p, verbose)
+	WriteFindings(w, p, verbose)
 
 	if p.Node != "" && len(p.Operations) > 0 {
 		display.Printf(w, "On %s: %d to add, %d to change, %d to delete. Use -v to list them.\n",
@@ -59,8 +59,8 @@ func howApplied(rollout string) string {
 	return "Nodes apply this revision " + rollout + "."
 }
 
-// writeFindings prints all of a plan but its operations.
-func writeFindings(w io.Writer, p api.Plan, verbose bool) {
+// WriteFindings prints all of a plan but its operations.
+func WriteFindings(w io.Writer, p api.Plan, verbose bool) {
 	p.Errors.WriteText(w, false)
 	if p.HeldBack != "" {
 		display.Printf(w, "This revision will be held back: %s. `poplin status` will then say how to go on.\n", p.HeldBack)
@@ -95,7 +95,7 @@ func writeFindings(w io.Writer, p api.Plan, verbose bool) {
 // Write prints the consequences of a plan, then its operations grouped by the
 // objects' group.
 func Write(w io.Writer, p api.Plan, verbose bool) error {
-	writeFindings(w, p, verbose)
+	WriteFindings(w, p, verbose)
 	if p.InSync() {
 		_, err := display.Printf(w, "No changes. This host matches revision %s.\n", p.Revision)
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
@@ -38,7 +39,7 @@ type initFlags struct {
 func NewInitCommand() *cobra.Command {
 	f := initFlags{hostname: cmdutil.DefaultNode()}
 	c := &cobra.Command{
-		Use:   "init --host [USER@]HOST | --node NAME=ADDRESS... [DIR]",
+		Use:   "init --host [USER@]HOST | --node NODE... [DIR]",
 		Short: "Write the first documents of a new cluster",
 		Long: `Write the first documents of a new cluster. No file is overwritten.
 
@@ -47,24 +48,28 @@ writes the documents for web sites to DIR or here, and has git sign your
 commits. A host with a public address gets --mesh.
 
 With --node, it writes a Cluster, its Nodes, and the service hello to try the
-network. Without DIR, run it as root on one of the nodes. It then writes them to
-/etc/poplin/config, creates a gossip key, and prints the next steps. With DIR,
-it writes only the documents, for example into a git repository.
+network. With DIR, it writes only the documents, for poplin push or for git. It
+asks a node that is given as USER@HOST for its name, address and networks,
+through ssh. Without DIR, run it as root on one of the nodes. It then writes the
+documents to /etc/poplin/config, creates a gossip key, and prints the next
+steps.
 
 The ranges have the families that all nodes have. Those for IPv6 are
 fd00:244::/48 and fd00:96::/112. For both families, name each node twice. If
-this host uses a part of a default range, another range is chosen.
+this host or one that init asks uses a part of a default range, another range is
+chosen.
 
-The firewall is enforced on the host on which init runs as root, or on that of
---host. The ports that it serves already get entries. Other nodes only audit,
-and so does a host that routes, forwards ports, or runs VRRP or a VPN. Nodes
-with public addresses get the backend wireguard.
+The firewall is enforced on the hosts that init asks, and on the one on which it
+runs as root. The ports that they serve already get entries. Other nodes only
+audit, and so does a host that routes, forwards ports, or runs VRRP or a VPN.
+Nodes with public addresses get the backend wireguard.
 
 With --mesh, hosts behind NAT can join. Run it as root on a host with a public
 address, also with DIR, and name only that node. It gets its key, and becomes
 the relay. Other hosts join with poplin enroll. Behind a router that forwards
 a UDP port, ADDRESS may be a DNS name, and may end with that port.`,
 		Example: `  poplin init --host root@alpha
+  poplin init network --node root@alpha --node root@beta
   poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11
   poplin init --node alpha=192.168.1.10 --runtime-pods docker
   poplin init --mesh --node vps=203.0.113.10
@@ -79,7 +84,7 @@ a UDP port, ADDRESS may be a DNS name, and may end with that port.`,
 
 func (f *initFlags) register(c *cobra.Command) {
 	c.Flags().StringSliceVar(&f.nodes, "node", nil,
-		"a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
+		"a node as USER@HOST for ssh, or as NAME=ADDRESS with its hostname in lower case, without the domain; repeat it for each node")
 	c.Flags().StringVar(&f.cluster, "cluster", "poplin", "name of the cluster, which cannot change later")
 	c.Flags().StringVar(&f.pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
 	c.Flags().StringVar(&f.services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")
@@ -117,6 +122,8 @@ func runtimePodsLine(engines []string) (string, error) {
 
 func (f *initFlags) run(c *cobra.Command, args []string) error {
 	switch h, isRemote := cmdutil.RemoteHost(c); {
+	case slices.ContainsFunc(f.nodes, isLogin) && (len(args) == 0 || f.mesh || cmdutil.HasHostFlag(c)):
+		return errors.New("--node USER@HOST needs DIR, and neither --host nor --mesh, as in `poplin init network --node root@alpha`")
 	case cmdutil.HasHostFlag(c) || (isRemote && len(f.nodes) == 0):
 		return f.runFor(c, h, cmdutil.DirOrCurrent(args))
 	case f.ingress && len(args) == 0:
@@ -132,10 +139,15 @@ func (f *initFlags) run(c *cobra.Command, args []string) error {
 		return err
 	}
 
-	if len(args) == 1 {
-		return exit.With(exit.Runtime, writeFirstDocuments(c, args[0], d.files))
+	if len(args) == 0 {
+		return exit.With(exit.Runtime, f.setUpHost(c, d))
 	}
-	return exit.With(exit.Runtime, f.setUpHost(c, d))
+
+	err = writeFirstDocuments(c, args[0], d.files)
+	if err == nil && len(d.hosts) > 0 && !f.ingress {
+		writePushSteps(c, args[0], d)
+	}
+	return exit.With(exit.Runtime, err)
 }
 
 // warnOfMisfit prints what would go wrong with the documents on this host.
@@ -170,15 +182,11 @@ func (f *initFlags) setUpHost(c *cobra.Command, d initDraft) error {
 	if err := writeFirstDocuments(c, cmdutil.DefaultConfig, d.files); err != nil {
 		return err
 	}
-	if err := cmdutil.CreateFile(cmdutil.DefaultKeyFile, NewKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := cmdutil.CreateFile(cmdutil.DefaultKeyFile, provision.NewGossipKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
-	var addresses []netip.Addr
-	for _, n := range d.nodes {
-		addresses = append(addresses, n.Addresses[0])
-	}
-
+	addresses := d.firstAddresses()
 	if f.mesh {
 		writeMeshSteps(out, addresses[d.self], d.nodes[d.self].AdvertiseName)
 	} else {
@@ -235,14 +243,21 @@ func WriteNextSteps(out io.Writer, addresses []netip.Addr, self int, backend sch
 	display.Printf(out,
 		"\nInstall Poplin on all nodes, and open the ports 8286 (TCP and UDP) and %d (UDP)\nbetween them. Then run these commands here:\n\n",
 		backend.DefaultPort())
-	var urls []string
 	for i, a := range addresses {
 		host := strings.TrimSuffix(netip.AddrPortFrom(a, 0).String(), ":0") // IPv6 in brackets
 		if i != self {
 			display.Printf(out, "  %s && %s\n", text.Command("scp -rp /etc/poplin/config /etc/poplin/gossip.key %s", "root@"+host+":/etc/poplin/"),
 				text.Command("ssh -n %s systemctl enable --now poplin", "root@"+a.String()))
 		}
-		urls = append(urls, text.Command("%s", "http://"+host+":30000"))
 	}
-	display.Printf(out, "  systemctl enable --now poplin poplin-hello\n  curl -sS --retry 5 --retry-all-errors %s\n", strings.Join(urls, " "))
+	display.Printf(out, "  systemctl enable --now poplin poplin-hello\n  %s\n", helloRequests(addresses))
+}
+
+// helloRequests returns the command that asks the service hello at each address.
+func helloRequests(addresses []netip.Addr) string {
+	command := "curl -sS --retry 5 --retry-all-errors"
+	for _, a := range addresses {
+		command += text.Command(" %s", "http://"+netip.AddrPortFrom(a, 30000).String())
+	}
+	return command
 }

@@ -3,6 +3,7 @@ package setup
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/parser"
 )
 
@@ -61,6 +63,7 @@ type initDraft struct {
 	config *schema.Config // of files
 	nodes  initNodes
 	self   int // see findSelf
+	hosts  map[string]surveyedHost
 
 	pods, services []string
 	settings       string // further lines of the Cluster
@@ -68,6 +71,9 @@ type initDraft struct {
 }
 
 func (f *initFlags) draft(c *cobra.Command, args []string) (d initDraft, err error) {
+	if d.hosts, err = f.surveyHosts(c); err != nil {
+		return d, err
+	}
 	if d.nodes, err = f.parseNodes(c.Context()); err != nil {
 		return d, err
 	}
@@ -78,8 +84,11 @@ func (f *initFlags) draft(c *cobra.Command, args []string) (d initDraft, err err
 		return d, err
 	}
 
-	facts := readHostFacts(c.ErrOrStderr(), d.self >= 0)
-	d.pods, d.services = f.chooseRanges(c, facts, d.nodes)
+	var facts hostfit.Facts
+	if cmdutil.IsLinux || len(d.hosts) < len(d.nodes) { // elsewhere it only warns that no host was read
+		facts = readHostFacts(c.ErrOrStderr(), d.self >= 0)
+	}
+	d.pods, d.services = f.chooseRanges(c, withNetworksOf(d.hosts, facts), d.nodes)
 	d.firewalls = slices.Repeat(firstFirewalls{access.Uninspected("init does not run there")}, len(d.nodes))
 
 	// One public address is enough: the next host would reach it over the internet, and the backend is hard to change then.
@@ -89,10 +98,12 @@ func (f *initFlags) draft(c *cobra.Command, args []string) (d initDraft, err err
 		overlay = initWireGuardLine
 	}
 
-	// The host is inspected against the documents, because their ports need no entries.
+	// Hosts are inspected against the documents, because their ports need no entries.
 	diagnostics := d.parse(f.render(d, overlay))
-	if d.config != nil && d.self >= 0 {
-		d.firewalls[d.self] = inspectFirewall(c.Context(), d.config, f.hostname, facts)
+	if d.config != nil {
+		if err := f.inspectFirewalls(c.Context(), &d, facts); err != nil {
+			return d, err
+		}
 		diagnostics = d.parse(f.render(d, overlay))
 	}
 
@@ -118,6 +129,10 @@ func (f *initFlags) draft(c *cobra.Command, args []string) (d initDraft, err err
 
 	f.explain(c, d, facts)
 	return d, nil
+}
+
+func (d initDraft) firstAddresses() []netip.Addr {
+	return lists.Map(d.nodes, func(n *schema.Node) netip.Addr { return n.Addresses[0] })
 }
 
 func (d *initDraft) parse(files []schema.File) (diagnostics schema.Diagnostics) {
@@ -147,7 +162,12 @@ func (f *initFlags) renderCluster(d initDraft, overlay string) schema.File {
 		if firewall := d.firewalls[i].YAML(d.firewalls.mode()); firewall != "" {
 			spec = fmt.Sprintf("spec:\n  addresses: [%s]\n%s", quoteAll(n.Addresses), firewall)
 		}
-		content = fmt.Appendf(content, initNode, n.Meta.Name.Name, labels, spec)
+
+		metadata := labels
+		if h, isSurveyed := d.hosts[n.Meta.Name.Name]; isSurveyed {
+			metadata += fmt.Sprintf(", annotations: {%s: %q}", schema.PushHostAnnotation, h.Destination)
+		}
+		content = fmt.Appendf(content, initNode, n.Meta.Name.Name, metadata, spec)
 	}
 	return schema.File{Path: "cluster.yaml", Content: content}
 }
@@ -155,8 +175,12 @@ func (f *initFlags) renderCluster(d initDraft, overlay string) schema.File {
 // explain prints what the draft has found and chosen.
 func (f *initFlags) explain(c *cobra.Command, d initDraft, facts hostfit.Facts) {
 	out := c.OutOrStdout()
-	if d.self >= 0 {
-		warnOfMisfit(c.ErrOrStderr(), d.config, f.hostname, facts)
+	for i, n := range d.nodes {
+		if h, isSurveyed := d.hosts[n.Meta.Name.Name]; isSurveyed {
+			warnOfMisfit(c.ErrOrStderr(), d.config, h.Node, h.Facts)
+		} else if i == d.self {
+			warnOfMisfit(c.ErrOrStderr(), d.config, f.hostname, facts)
+		}
 	}
 	if f.ingress {
 		writeChoices(out, d.config)

@@ -31,7 +31,7 @@ func parseInitNodes(values []string) (initNodes, error) {
 		name, rest, _ := strings.Cut(value, "=")
 		address, err := netip.ParseAddr(rest)
 		if err != nil {
-			return nil, fmt.Errorf("--node %s: must be NAME=ADDRESS, such as alpha=192.168.1.10", value)
+			return nil, fmt.Errorf("--node %s: must be NAME=ADDRESS, such as alpha=192.168.1.10, or USER@HOST", value)
 		}
 
 		i := nodes.index(name)

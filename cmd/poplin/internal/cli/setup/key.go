@@ -1,17 +1,12 @@
 package setup
 
 import (
-	"crypto/rand"
-	"encoding/base64"
-
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 )
-
-// KeySize is the size of a gossip key in bytes: AES-256.
-const KeySize = 32
 
 func NewKeyCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -38,18 +33,11 @@ To replace the key while the nodes run:
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				_, err := c.OutOrStdout().Write(NewKey())
+				_, err := c.OutOrStdout().Write(provision.NewGossipKey())
 				return exit.With(exit.Runtime, err)
 			}
-			return exit.With(exit.Runtime, cmdutil.CreateFile(args[0], NewKey(), 0o600))
+			return exit.With(exit.Runtime, cmdutil.CreateFile(args[0], provision.NewGossipKey(), 0o600))
 		},
 	})
 	return c
-}
-
-// NewKey returns a line for the key file.
-func NewKey() []byte {
-	var key [KeySize]byte
-	_, _ = rand.Read(key[:]) // never fails (crypto/rand, Go 1.24)
-	return append(base64.StdEncoding.AppendEncode(nil, key[:]), '\n')
 }

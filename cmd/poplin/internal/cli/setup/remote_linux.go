@@ -22,6 +22,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/project"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/push"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
@@ -32,7 +33,7 @@ import (
 
 // NewRemoteCommand returns the host's side of --host. It can do nothing that its user could not do in a shell.
 func NewRemoteCommand(program cmdutil.Options) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:     remote.Command + " REQUEST",
 		Short:   "Answer a poplin that calls through ssh",
 		Example: "  poplin remote tunnel /run/poplin",
@@ -64,6 +65,8 @@ func NewRemoteCommand(program cmdutil.Options) *cobra.Command {
 				return serve(c, secrets.KeyCall, tellKey)
 			case string(initCall):
 				return serve(c, initCall, draftForHost)
+			case string(surveyCall):
+				return serve(c, surveyCall, surveyHost)
 			case string(lockoutCall):
 				return serve(c, lockoutCall, checkLockoutForCaller)
 			case string(enrollCall):
@@ -74,6 +77,8 @@ func NewRemoteCommand(program cmdutil.Options) *cobra.Command {
 			return fmt.Errorf("the host's release of Poplin, %s, does not know the request %q", cmdutil.ReadBuild(program.Release).Version, args[0])
 		},
 	}
+	c.AddCommand(push.NewHostCommand(program, checkFirstPush))
+	return c
 }
 
 func serveTunnel(c *cobra.Command, runDir string, program cmdutil.Options) error {
@@ -144,6 +149,58 @@ func draftForHost(c *cobra.Command, r initRequest) ([]schema.File, error) {
 	return d.files, err
 }
 
+// surveyHost answers surveyCall. It refuses a host that has a cluster, because a push of new documents would replace that.
+func surveyHost(c *cobra.Command, r surveyRequest) (s survey, err error) {
+	host, err := describeHost(c, struct{}{})
+	if err != nil {
+		return s, err
+	}
+	if _, err := source.Read(cmdutil.DefaultConfig); err == nil {
+		return s, exit.With(exit.Runtime, fmt.Errorf("%s has documents already, so it belongs to a cluster; copy them from %s",
+			host.Node, cmdutil.DefaultConfig))
+	}
+
+	addresses, err := defaultAddresses(c.Context(), cmdutil.DefaultStateDir)
+	if err != nil {
+		return s, exit.With(exit.Runtime, fmt.Errorf("%w; name this host as --node %s=ADDRESS", cmp.Or(errors.Unwrap(err), err), host.Node))
+	}
+
+	s = survey{Node: host.Node, Addresses: stableAddresses(addresses), Facts: readHostFacts(c.ErrOrStderr(), true)}
+	if len(r.Documents) == 0 {
+		return s, nil
+	}
+
+	config, err := cmdutil.ParseFiles(r.Documents)
+	if err == nil {
+		s.Firewall = inspectFirewall(c.Context(), config, s.Node, s.Facts)
+	}
+	return s, err
+}
+
+// checkFirstPush implements push.FirstCheck. It fails for a firewall that would lock the user out.
+func checkFirstPush(c *cobra.Command, node string, documents []schema.File) (harmful []api.Consequence, err error) {
+	if _, err := checkLockoutForCaller(c, lockoutRequest{Documents: documents}); err != nil {
+		return nil, err
+	}
+
+	taken, err := findTakenPorts(c, node, documents)
+	for _, finding := range taken {
+		harmful = append(harmful, api.Consequence{Severity: api.Harmful, What: finding.What})
+	}
+	return harmful, err
+}
+
+// findTakenPorts returns the ports that some documents would take from programs of this host.
+func findTakenPorts(c *cobra.Command, node string, documents []schema.File) ([]hostfit.Finding, error) {
+	config, err := cmdutil.ParseFiles(documents)
+	if err != nil {
+		return nil, err
+	}
+
+	findings := hostfit.Check(config, node, readHostFacts(c.ErrOrStderr(), true))
+	return slices.DeleteFunc(findings, func(f hostfit.Finding) bool { return f.Code != "port-taken" }), nil
+}
+
 // stableAddresses leaves out the IPv6 address of a host behind NAT, whose provider may change it any night.
 func stableAddresses(underlay []netip.Addr) []netip.Addr {
 	if slices.ContainsFunc(underlay, schema.IsBehindNAT) {
@@ -194,18 +251,12 @@ func checkPortsAreFree(c *cobra.Command, documents []schema.File) error {
 		return nil
 	}
 
-	config, err := cmdutil.ParseFiles(documents)
-	if err != nil {
+	taken, err := findTakenPorts(c, nodeName(c.Context()), documents)
+	if len(taken) == 0 {
 		return err
 	}
-
-	for _, finding := range hostfit.Check(config, nodeName(c.Context()), readHostFacts(c.ErrOrStderr(), true)) {
-		if finding.Code == "port-taken" {
-			return exit.With(exit.Runtime, fmt.Errorf("nothing was changed, because %s, which would lose its visitors\nRemedy: %s\n"+
-				"To go on anyway, as before you adopt a running project, add --take-ports", finding.What, finding.Remedy))
-		}
-	}
-	return nil
+	return exit.With(exit.Runtime, fmt.Errorf("nothing was changed, because %s, which would lose its visitors\nRemedy: %s\n"+
+		"To go on anyway, as before you adopt a running project, add --take-ports", taken[0].What, taken[0].Remedy))
 }
 
 // setUpForCaller is `sync setup` with the files of the request.

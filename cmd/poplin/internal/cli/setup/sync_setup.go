@@ -20,6 +20,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/wait"
@@ -173,7 +174,7 @@ func InstallGossipKey(from, keyFile string) error {
 // isGossipKey reports whether a file has a line with a key. The daemon checks all lines.
 func isGossipKey(content []byte) bool {
 	for line := range strings.Lines(string(content)) {
-		if key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(line)); err == nil && len(key) == KeySize {
+		if key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(line)); err == nil && len(key) == provision.GossipKeySize {
 			return true
 		}
 	}

@@ -162,7 +162,7 @@ func (r *setupRequest) completeFromClone(ctx context.Context, clone userClone) e
 			"or pass --gossip-key FILE; `poplin key new FILE` creates the first one")
 	}
 	if r.GossipKey == nil {
-		r.GossipKey = NewKey()
+		r.GossipKey = provision.NewGossipKey()
 	}
 	return clone.Complete(ctx, &r.Setup)
 }

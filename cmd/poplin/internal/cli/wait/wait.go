@@ -95,7 +95,7 @@ func NewCommand() *cobra.Command {
 			}
 			if kind, revision := splitCondition(args); kind == "revision" {
 				hopeless := func(s api.Status) string { return progress.Obstacle(s, revision, all) }
-				return exit.With(exit.Runtime, waitUnless(ctx, client, condition, hopeless))
+				return exit.With(exit.Runtime, Unless(ctx, client, condition, hopeless))
 			}
 			return exit.With(exit.Runtime, For(ctx, client, condition))
 		},
@@ -143,11 +143,11 @@ const ObstacleGrace = 2 * time.Second
 // For polls the daemon until the condition holds. A daemon that does not
 // answer may still be starting, so that is no error.
 func For(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string)) error {
-	return waitUnless(ctx, client, condition, func(api.Status) string { return "" })
+	return Unless(ctx, client, condition, func(api.Status) string { return "" })
 }
 
-// waitUnless is For, but gives up when hopeless says why the condition will not hold.
-func waitUnless(ctx context.Context, client *api.Client, condition statusCondition, hopeless func(api.Status) string) error {
+// Unless is For, but gives up when hopeless says why the condition will not hold.
+func Unless(ctx context.Context, client *api.Client, condition statusCondition, hopeless func(api.Status) string) error {
 	missing := "the daemon is not reachable"
 	began := time.Now()
 	lastHope := began

@@ -121,7 +121,7 @@ func (d *Differences) describe(own record.Info, peers []record.Peer) record.Prob
 		revisions = fmt.Sprintf("this node and %s both name their revision %s", first.Name, own.Revision)
 	}
 
-	remedy := "bring the newest documents to the host that lacks them: repeat the rsync or the pull there; " +
+	remedy := "bring the newest documents to the host that lacks them: repeat the push, the rsync or the pull; " +
 		"`poplin history` on each host says when its revision arrived"
 	if agent := delivery.Status(d.ConfigDir); agent != nil {
 		remedy = fmt.Sprintf("this node fetches from %s; `poplin status` on %s shows its source: "+
