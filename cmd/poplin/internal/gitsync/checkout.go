@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
@@ -212,22 +211,6 @@ func (c *checkout) copyOf(r *revision) *revision {
 		return nil
 	}
 	return &copied
-}
-
-// flush writes files and directories below dir to the disk. Concurrent calls of fsync share the commits of a journal.
-func flush(dir string, names ...string) error {
-	var group errgroup.Group
-	group.SetLimit(16)
-	for _, name := range names {
-		group.Go(func() error {
-			f, err := os.Open(filepath.Join(dir, name))
-			if err != nil {
-				return err
-			}
-			return errors.Join(f.Sync(), f.Close())
-		})
-	}
-	return group.Wait()
 }
 
 // checkNames refuses names that lead out of a checkout, or make it look like a git repository.

@@ -16,6 +16,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // changeSet makes a checkout equal to a revision while other processes read it. New files are written elsewhere
@@ -112,7 +114,7 @@ func (s *changeSet) flushFiles() error {
 			names = append(names, file.temporary)
 		}
 	}
-	return flush(s.incoming, names...)
+	return durable.Flush(s.incoming, names...)
 }
 
 // apply changes the checkout. It adds files before it removes others, so that a directory does not turn empty in between.

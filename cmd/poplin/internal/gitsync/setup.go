@@ -296,7 +296,7 @@ func (s *Setup) linkConfig() error {
 	}
 
 	if err := os.Symlink(target, s.Config); !errors.Is(err, fs.ErrExist) {
-		return errors.Join(err, flush(filepath.Dir(s.Config), "."))
+		return errors.Join(err, durable.Flush(filepath.Dir(s.Config), "."))
 	}
 
 	kept := s.Config + ".before-sync"
@@ -321,5 +321,5 @@ func exchange(a, b string) error {
 	if err := swapPaths(a, b); err != nil {
 		return &os.LinkError{Op: "exchange", Old: a, New: b, Err: err}
 	}
-	return flush(filepath.Dir(a), ".")
+	return durable.Flush(filepath.Dir(a), ".")
 }

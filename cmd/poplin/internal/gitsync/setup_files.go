@@ -74,7 +74,7 @@ func (s *Setup) stage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.stageFile(filepath.Base(s.SettingsFile), append(content, '\n')), flush(s.stagedDir(), "."))
+	return errors.Join(s.stageFile(filepath.Base(s.SettingsFile), append(content, '\n')), durable.Flush(s.stagedDir(), "."))
 }
 
 // checkKeys returns an error if a file that should have trusted keys has none. name is that of its copy.

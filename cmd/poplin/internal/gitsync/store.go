@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -302,7 +303,7 @@ func (s *store) switchTo(next *checkout, name string, changed []string) error {
 
 	// The directory exists if it is behind the link, and was edited or damaged, or gives way to a checkout with strays.
 	if previous != nil && previous.dir == dir {
-		if err := flush(next.dir, changed...); err != nil {
+		if err := durable.Flush(next.dir, changed...); err != nil {
 			return err
 		}
 		if swapPaths(next.dir, dir) == nil {
@@ -315,7 +316,7 @@ func (s *store) switchTo(next *checkout, name string, changed []string) error {
 	if err := s.rename(next, name); err != nil {
 		return err
 	}
-	if err := flush(dir, append(changed, "..")...); err != nil {
+	if err := durable.Flush(dir, append(changed, "..")...); err != nil {
 		return err
 	}
 	if err := replaceLink(filepath.Join(revisionsDir, name), filepath.Join(s.dir, syncstate.Link)); err != nil {
@@ -329,7 +330,7 @@ func (s *store) switchTo(next *checkout, name string, changed []string) error {
 	}
 
 	// The former checkout may be changed only when no power failure can bring back the link to it.
-	return errors.Join(os.RemoveAll(filepath.Join(s.dir, switchingFile)), flush(s.dir, "."))
+	return errors.Join(os.RemoveAll(filepath.Join(s.dir, switchingFile)), durable.Flush(s.dir, "."))
 }
 
 // rename gives a published checkout another name.

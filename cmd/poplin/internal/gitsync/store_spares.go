@@ -176,7 +176,7 @@ func (s *store) deliver(ctx context.Context, r *revision) error {
 // update makes a spare equal to a revision that is valid.
 func (s *store) update(ctx context.Context, spare *checkout, r *revision) error {
 	changed, err := s.publish(ctx, spare, r, func() error { return nil })
-	return errors.Join(err, flush(spare.dir, changed...))
+	return errors.Join(err, durable.Flush(spare.dir, changed...))
 }
 
 // deliveredLine returns the content of deliveredFile. Scripts take the second word as proof of a verified signature.

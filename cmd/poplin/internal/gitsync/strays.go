@@ -180,7 +180,7 @@ func (s *changeSet) keep(name string) error {
 		err := s.inParent(name, func(parent int, base string) error {
 			return unix.Renameat(parent, base, unix.AT_FDCWD, filepath.Join(s.keptDir, target))
 		})
-		return errors.Join(err, flush(s.keptDir, path.Dir(target)))
+		return errors.Join(err, durable.Flush(s.keptDir, path.Dir(target)))
 	}
 	return errKeptFull
 }
