@@ -37,7 +37,7 @@ func NewCopy(ctx context.Context, dir, into string) (*Copy, error) {
 		}
 	}
 
-	if commit := l.commit(ctx); commit != "" && l.origins[source.RevisionFile] == "" {
+	if commit := l.commit(); commit != "" && l.origins[source.RevisionFile] == "" {
 		if err := c.add(source.RevisionFile, strings.NewReader(commit+"\n"), false); err != nil {
 			return nil, err
 		}

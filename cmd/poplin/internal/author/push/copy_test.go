@@ -92,15 +92,15 @@ func TestRefusesLinks(t *testing.T) {
 		"commit; echo >common/new.yaml; echo >a.key")
 
 	for target, want := range map[string]string{
-		outside:          "leaves the clone",
+		outside:          "absolute or leaves",
 		"../a.key":       "git does not track",
 		"../common":      "new.yaml, which git does not track",
-		"../private":     "git ignores",
-		"own.key":        "git ignores",
-		"../.git/config": "git does not track",
-		"../.git":        "link link leads to",
-		"none":           "leads nowhere",
-		"link":           "leads nowhere",
+		"../private":     "ignored by git",
+		"own.key":        "ignored by git",
+		"../.git/config": "of .git",
+		"../.git":        "of .git",
+		"none":           "is missing",
+		"link":           "leads back to itself",
 		".":              "leads back to itself",
 	} {
 		write(t, dir, files{"prod/link": "-> " + target})
@@ -121,8 +121,8 @@ func TestLimits(t *testing.T) {
 	large := write(t, t.TempDir(), files{"image": ""})
 	must(t, os.Truncate(filepath.Join(large, "image"), maxBytes+1))
 
-	for _, dir := range []string{write(t, t.TempDir(), doubling), large} {
-		if _, err := NewCopy(t.Context(), dir, t.TempDir()); err != errTooLarge {
+	for dir, want := range map[string]string{write(t, t.TempDir(), doubling): "more than", large: "at most"} {
+		if _, err := NewCopy(t.Context(), dir, t.TempDir()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v", err)
 		}
 	}

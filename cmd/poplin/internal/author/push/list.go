@@ -1,6 +1,7 @@
 package push
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,12 +15,14 @@ import (
 	"syscall"
 	"unicode/utf8"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
-// Limits of a push, with the files that are no documents. A few links to folders with more links can stand for any number of files.
+// Limits of a push, with the files that are no documents.
 const (
 	maxFiles = 100_000
 	maxBytes = 1 << 30
@@ -27,6 +30,7 @@ const (
 
 // lister finds the files of a directory. All paths on this machine are absolute, and have no links in their folders.
 type lister struct {
+	ctx context.Context // for the methods of deploy.Tree
 	dir string
 	// top is the root of the clone that has dir, or "". isIgnored says that this clone ignores dir as a whole.
 	top       string
@@ -35,14 +39,13 @@ type lister struct {
 	own     []string        // the entries below dir that git does not ignore, sorted
 	tracked map[string]bool // in the whole clone; nil until a link leaves dir
 
+	targets map[string]string // links to links can lead to the same path a million times
 	origins map[string]string // the path on this machine of each file, by its name on hosts
-	visited int
-	bytes   int64
 }
 
 // list returns a lister that has found all files.
 func list(ctx context.Context, dir string) (l *lister, err error) {
-	l = &lister{origins: map[string]string{}}
+	l = &lister{ctx: ctx, targets: map[string]string{}, origins: map[string]string{}}
 	if l.dir, err = filepath.Abs(dir); err == nil {
 		l.dir, err = filepath.EvalSymlinks(l.dir)
 	}
@@ -68,7 +71,7 @@ func list(ctx context.Context, dir string) (l *lister, err error) {
 	}
 
 	slices.Sort(l.own)
-	return l, l.addAll(ctx, ".", l.dir, l.own, nil)
+	return l, l.findOrigins()
 }
 
 func isIgnoredByGit(ctx context.Context, name string) bool {
@@ -175,69 +178,63 @@ func relative(dir, name string) string {
 	return rest
 }
 
-func isWithin(dir, name string) bool { return dir != "" && filepath.IsLocal(relative(dir, name)) }
+func isWithin(dir, name string) bool { return filepath.IsLocal(relative(dir, name)) }
 
 var errTooLarge = fmt.Errorf("a push has at most %d files and %d MiB; list what hosts do not need in .gitignore", maxFiles, maxBytes>>20)
 
-// addAll adds entries at or below a path. On hosts, that path has the name as. via has the links that have led to it.
-func (l *lister) addAll(ctx context.Context, as, from string, entries, via []string) error {
-	for _, entry := range entries {
-		name := path.Join(as, relative(from, entry))
-		if top, _, _ := strings.Cut(name, "/"); top == source.PushDir { // the directory was copied from a host
-			continue
-		}
+// root is the folder within which links must stay.
+func (l *lister) root() string { return cmp.Or(l.top, l.dir) }
 
-		info, err := os.Lstat(entry)
-		switch l.visited++; {
+// findOrigins sets origins, with the targets of links in their place.
+func (l *lister) findOrigins() error {
+	flattened, err := deploy.Flattened(l, relative(l.root(), l.dir))
+	if err != nil {
+		return err
+	}
+
+	var size int64
+	for name, origin := range flattened {
+		file := filepath.Join(l.root(), origin)
+		info, err := os.Lstat(file)
+
+		switch {
 		case err != nil:
-		case l.visited > maxFiles || l.bytes+info.Size() > maxBytes:
-			err = errTooLarge
-		case !utf8.ValidString(name):
-			err = fmt.Errorf("the name %q is not UTF-8; rename the file", name)
-		case info.Mode().Type() == fs.ModeSymlink:
-			err = l.addLink(ctx, name, entry, via)
-		case info.Mode().IsRegular():
-			l.origins[name] = entry
-			l.bytes += info.Size()
-		case source.IsDocument(name):
-			err = fmt.Errorf("%s is no regular file; remove it", name)
-		}
-		if err != nil {
 			return err
+		case strings.HasPrefix(name, source.PushDir+"/"): // the directory was copied from a host
+		case !utf8.ValidString(name):
+			return fmt.Errorf("the name %q is not UTF-8; rename the file", name)
+		case info.Mode().IsRegular():
+			l.origins[name] = file
+			size += info.Size()
+		case strings.HasPrefix(path.Base(name), ".#"): // Emacs locks a file with a link that leads nowhere
+		case info.Mode().Type() == fs.ModeSymlink:
+			return fmt.Errorf("%s: %w; correct it, or list it in .gitignore", name, deploy.CheckLink(l, origin))
+		case source.IsDocument(name):
+			return fmt.Errorf("%s is no regular file; remove it", name)
 		}
+	}
+
+	if len(l.origins) > maxFiles || size > maxBytes {
+		return errTooLarge
 	}
 	return nil
 }
 
-// addLink adds the files to which a link leads.
-func (l *lister) addLink(ctx context.Context, name, link string, via []string) error {
-	refuse := func(what string) error {
-		return fmt.Errorf("the symbolic link %s %s", relative(l.dir, link), what)
+// Target implements deploy.Tree.
+func (l *lister) Target(name string) (string, error) {
+	target, isKnown := l.targets[name]
+	if !isKnown {
+		target, _ = os.Readlink(filepath.Join(l.root(), name)) // it fails for all but links
+		l.targets[name] = target
 	}
-
-	target, err := filepath.EvalSymlinks(link)
-	switch {
-	case err != nil && !strings.HasPrefix(filepath.Base(link), ".#"):
-		return refuse("leads nowhere; remove it, or correct it")
-	case err != nil: // Emacs locks a file with such a link
-		return nil
-	case slices.Contains(via, link):
-		return refuse("leads back to itself")
-	case !isWithin(l.dir, target) && l.top == "":
-		return refuse("leaves the directory, which is in no git clone; run `git init` in a folder above both, and `git add`")
-	case !isWithin(l.dir, target) && !isWithin(l.top, target):
-		return refuse("leaves the clone; move its target there")
-	}
-
-	entries, err := l.entriesAt(ctx, target)
-	if err != nil {
-		return refuse("leads to " + err.Error())
-	}
-	return l.addAll(ctx, name, target, entries, append(slices.Clip(via), link))
+	return target, nil
 }
 
-// entriesAt returns the entries at or below the target of a link. Outside of the directory, git must track them.
-func (l *lister) entriesAt(ctx context.Context, target string) (entries []string, err error) {
+// Names implements deploy.Tree. Outside of the directory, git must track the files.
+func (l *lister) Names(name string) (names []string, err error) {
+	var entries []string
+	target := filepath.Join(l.root(), name)
+
 	if isWithin(l.dir, target) {
 		start, _ := slices.BinarySearch(l.own, target)
 		for _, entry := range l.own[start:] {
@@ -248,19 +245,17 @@ func (l *lister) entriesAt(ctx context.Context, target string) (entries []string
 				entries = append(entries, entry)
 			}
 		}
-	} else if entries, err = l.trackedAt(ctx, target); err != nil {
+	} else if entries, err = l.trackedAt(target); err != nil {
 		return nil, err
 	}
 
-	if len(entries) == 0 {
-		return nil, fmt.Errorf("%s, which git ignores or which has no files", relative(l.dir, target))
-	}
-	return entries, nil
+	return lists.Map(entries, func(entry string) string { return relative(l.root(), entry) }), nil
 }
 
-func (l *lister) trackedAt(ctx context.Context, target string) (entries []string, err error) {
+// trackedAt returns the entries at or below a path outside of the directory. It fails for one that git does not track.
+func (l *lister) trackedAt(target string) (entries []string, err error) {
 	if l.tracked == nil {
-		names, err := askGit(ctx, l.top, "--cached", "--recurse-submodules")
+		names, err := askGit(l.ctx, l.top, "--cached", "--recurse-submodules")
 		if err != nil {
 			return nil, err
 		}
@@ -271,35 +266,36 @@ func (l *lister) trackedAt(ctx context.Context, target string) (entries []string
 		}
 	}
 
-	entries = []string{target}
-	if info, err := os.Stat(target); err == nil && info.IsDir() {
-		if entries, err = listWithGit(ctx, target); err != nil {
-			return nil, err
-		}
+	switch info, statErr := os.Lstat(target); {
+	case statErr != nil || slices.Contains(strings.Split(relative(l.top, target), "/"), ".git"):
+	case info.IsDir():
+		entries, err = listWithGit(l.ctx, target)
+	default:
+		entries = []string{target}
 	}
 
 	for _, entry := range entries {
 		if !l.tracked[entry] {
-			return nil, fmt.Errorf("%s, which git does not track; run `git add`", relative(l.dir, entry))
+			return nil, fmt.Errorf("a symbolic link leads to %s, which git does not track; run `git add`", relative(l.top, entry))
 		}
 	}
-	return entries, nil
+	return entries, err
 }
 
 // commit returns the commit that has exactly the listed files, or "".
-func (l *lister) commit(ctx context.Context) string {
+func (l *lister) commit() string {
 	if l.top == "" || l.isIgnored {
 		return ""
 	}
 
 	// The first call finds new files in the directory, and the second one edits of the links' targets.
-	own, ownErr := clone.Git(ctx, l.dir, "status", "--porcelain", "--untracked-files=normal", ".")
+	own, ownErr := clone.Git(l.ctx, l.dir, "status", "--porcelain", "--untracked-files=normal", ".")
 	shared, sharedErr := "", error(nil)
 	if l.tracked != nil {
-		shared, sharedErr = clone.Git(ctx, l.top, "status", "--porcelain", "--untracked-files=no")
+		shared, sharedErr = clone.Git(l.ctx, l.top, "status", "--porcelain", "--untracked-files=no")
 	}
 
-	head, err := clone.Git(ctx, l.dir, "rev-parse", "--verify", "--quiet", "HEAD")
+	head, err := clone.Git(l.ctx, l.dir, "rev-parse", "--verify", "--quiet", "HEAD")
 	if errors.Join(ownErr, sharedErr, err) != nil || own+shared != "" {
 		return ""
 	}
