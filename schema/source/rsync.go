@@ -31,6 +31,8 @@ type sign struct {
 	alive  bool      // a process is known to be behind it
 	ended  bool      // the transfer was interrupted, so waiting does not help
 	open   string    // the name below the root of a temporary file that is open, or ""
+	// isDoubtful is set for a file that others can read. rsync keeps its temporary files private until they are complete.
+	isDoubtful bool
 }
 
 // interruption is the text of a sign that has ended.
@@ -38,9 +40,14 @@ const interruption = "rsync ended before all files had arrived; push again, or r
 
 // counts reports whether the tree may still be incomplete. written is the time of the last write to the tree.
 //
-// A leftover counts until the tree is written again. A live transfer may stall for any time, so it must also be idle:
+// A leftover counts until the tree is written again, and a doubtful one at most until it is idle.
+// A live transfer may stall for any time, so it counts until the tree is written again and the transfer is idle:
 // the receiver of a lost connection stays for hours, and must not block the next push.
 func (s sign) counts(now, written time.Time) bool {
+	if s.isDoubtful && s.isIdle(now) {
+		return false
+	}
+
 	isOvertaken := written.Sub(s.active) > overtakeMargin
 	return !isOvertaken || (s.alive && !s.isIdle(now))
 }
@@ -68,7 +75,7 @@ type transfers struct {
 	firstFile, lastFile time.Time
 
 	incoming  Incoming
-	created   string        // the latest file with a temporary name, from events
+	created   string        // the latest file with a temporary name since the tree was complete, from events
 	lastSeen  time.Time     // when a receiver or a new temporary file of rsync was last seen
 	exits     map[int]exit  // by process ID
 	failed    *IncomingFile // from an exit, until interrupted has checked it
@@ -131,7 +138,7 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 	}
 
 	for file := range temporaryFiles(s, !isComplete) {
-		if !file.counts(now, written) || (!file.alive && file.active.Before(t.dismissed)) {
+		if !file.counts(now, written) || t.isDismissed(file, now) {
 			continue
 		}
 
@@ -139,7 +146,7 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 			t.noteFile(now)
 			t.trackOpen(s, file.open)
 		} else if file.isIdle(now) {
-			return &sign{what: interruption, ended: true}
+			return &sign{what: file.what + ", so " + interruption, ended: true}
 		}
 		return &file
 	}
@@ -151,7 +158,13 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 	}
 
 	t.firstFile = time.Time{}
+	t.created = ""
 	return nil
+}
+
+// isDismissed reports whether a file is a leftover from before dismiss. Its time is in the future if the clock was set back.
+func (t *transfers) isDismissed(file sign, now time.Time) bool {
+	return !file.alive && !t.dismissed.IsZero() && (file.active.Before(t.dismissed) || file.active.After(now) && file.isIdle(now))
 }
 
 func (t *transfers) noteFile(now time.Time) {

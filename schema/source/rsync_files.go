@@ -77,8 +77,11 @@ func (f *fileSearch) report(name string, info fs.FileInfo, isOpen bool) {
 	if isOpen && temporaryName.MatchString(path.Base(name)) {
 		found.open = name
 	}
+	found.isDoubtful = !isPrivate(info) && path.Base(path.Dir(name)) != stagingFolder
 	f.isDone = !f.yield(found)
 }
+
+func isPrivate(info fs.FileInfo) bool { return info.Mode().Perm()&0o077 == 0 }
 
 // list returns the entries of a folder, as far as the budget allows.
 func (f *fileSearch) list(folder string) []fs.DirEntry {
@@ -138,14 +141,13 @@ func (f *fileSearch) temporary(name string, isInReadFolder bool) {
 	}
 
 	// rsync gives a file its permissions and its mtime when it is complete.
-	isPrivate := info.Mode().Perm()&0o077 == 0
 	isUnfinished := info.ModTime().Sub(time.Unix(0, stampOf(info).ctime)).Abs() < time.Second
 	isRandom := !word.MatchString(parts[2])
 
 	switch {
-	case isPrivate && (isRandom || f.hasNewEntry(path.Dir(name))) && isOpenForWriting(f.root, name):
+	case isPrivate(info) && (isRandom || f.hasNewEntry(path.Dir(name))) && isOpenForWriting(f.root, name):
 		f.report(name, info, true)
-	case isInReadFolder && isRandom && isUnfinished && (isPrivate || isDocument(parts[1])):
+	case isInReadFolder && isRandom && isUnfinished && (isPrivate(info) || isDocument(parts[1])):
 		f.report(name, info, false)
 	}
 }

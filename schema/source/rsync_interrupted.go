@@ -184,6 +184,7 @@ func (t *transfers) forget() {
 	t.exits = nil
 	t.failed = nil
 	t.incoming = nil
+	t.created = ""
 }
 
 // dismiss makes an interrupted transfer and its leftovers count no longer.

@@ -172,14 +172,14 @@ func TestTemporaryFileBetweenTwoScans(t *testing.T) {
 func TestLeftoverAtTheStart(t *testing.T) {
 	root := t.TempDir()
 	put(t, root, halfRenamed)
-	must(t, openToWrite(t, root, ".b.yaml.aB3x9Z", 0).Close())
+	must(t, os.WriteFile(filepath.Join(root, ".b.yaml.aB3x9Z"), nil, 0o600))
 
 	for _, restored := range []files{beforeRename, halfRenamed} {
 		w := New(Options{Root: root, Log: slog.New(slog.DiscardHandler)})
 		saved(restored)(w)
 
 		v := w.awaitRsync(scanRoot(root), time.Now().Add(time.Hour), decision{kind: readFiles})
-		if (v.why == interruption) == maps.Equal(restored, halfRenamed) {
+		if strings.HasSuffix(v.why, interruption) == maps.Equal(restored, halfRenamed) {
 			t.Errorf("with the saved revision %v: %+v", restored, v)
 		}
 	}
