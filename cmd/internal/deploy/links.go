@@ -156,6 +156,8 @@ func (c copier) collect(as string, via []string) error {
 			c.origins[path.Join(as, relative)] = name
 		case slices.Contains(via, name):
 			return loopError(name)
+		case len(via) > maxLinks:
+			return Error{What: fmt.Sprintf("the symbolic link %s is reached through %d other links", name, maxLinks), Remedy: "nest fewer links"}
 		default:
 			if err := c.collect(path.Join(as, relative), append(via, name)); err != nil {
 				return err

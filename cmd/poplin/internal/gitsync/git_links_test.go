@@ -57,3 +57,14 @@ func TestLinksAreBounded(t *testing.T) {
 		t.Errorf("ReadCommit of a loop: %v", err)
 	}
 }
+
+// TestNestedLinksAreBounded has folders that each link to the next. The memory for their paths grows with the square of their number.
+func TestNestedLinksAreBounded(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	o.commit(`mkdir net 0; mv cluster.yaml net; touch 0/end; for n in $(seq 40); do mkdir $n; ln -s ../$((n-1)) $n/a; done`)
+	a := start(t, Options{Settings: Settings{URL: o.dir, Path: "net", NoSignatures: true}})
+
+	a.accepts(o.commit("ln -s ../39 net/deep"))
+	a.refuses(o.commit("ln -sfn ../40 net/deep"), "1/a is reached through 40 other links")
+}
