@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -26,6 +27,7 @@ const (
 type signatureCheck struct {
 	keys      string   // the content of Settings.CosignKeys; "" before the first check
 	manifests []string // the result of findSignatures
+	missing   []string // see readSignatures
 	refusal   error
 }
 
@@ -51,15 +53,15 @@ func (f *fluxSource) checkSignature(ctx context.Context, a *artifact) error {
 	if err != nil {
 		return err
 	}
-	if hasSameKeys && slices.Equal(manifests, last.manifests) {
+	if hasSameKeys && slices.Equal(manifests, last.manifests) && f.registry.lacksAll(ctx, last.missing) {
 		return last.refusal
 	}
 
-	layers, err := f.registry.readSignatures(ctx, manifests)
+	layers, missing, err := f.registry.readSignatures(ctx, manifests)
 	if err != nil {
 		return err
 	}
-	*last = signatureCheck{string(content), manifests, f.explainSignature(a, keys.Verify(f.offer.digest, layers))}
+	*last = signatureCheck{string(content), manifests, missing, f.explainSignature(a, keys.Verify(f.offer.digest, layers))}
 	return last.refusal
 }
 
@@ -105,36 +107,50 @@ func (r *registry) findSignatures(ctx context.Context, digest string) ([]string,
 	return found, nil
 }
 
-// readSignatures returns the layers of some manifests that may be signatures. It follows indexes.
-func (r *registry) readSignatures(ctx context.Context, manifests []string) ([]cosign.Layer, error) {
-	var layers []cosign.Layer
+// readSignatures returns the layers of some manifests that may be signatures. It follows indexes. missing are the paths of
+// the manifests and layers that the registry lists and lacks, because they were deleted or have not reached this replica yet.
+func (r *registry) readSignatures(ctx context.Context, manifests []string) (layers []cosign.Layer, missing []string, err error) {
 	queue := slices.Clone(manifests)
-	for i := 0; i < len(queue) && i+len(layers) < maxSignatureReads; i++ {
+	for i, reads := 0, 0; i < len(queue) && reads < maxSignatureReads; i++ {
+		reads++
 		m, err := r.readManifest(ctx, queue[i])
-		if statusOf(err) == http.StatusNotFound { // an index still lists a signature that was deleted
+		if statusOf(err) == http.StatusNotFound {
+			missing = append(missing, "manifests/"+queue[i])
 			continue
 		} else if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 
-		for _, child := range m.Manifests {
+		for _, child := range m.Manifests[:min(len(m.Manifests), maxSignatureReads)] {
 			queue = append(queue, child.Digest)
 		}
 
 		// cosign 2 appends each signature, so the newest come last.
 		for _, layer := range slices.Backward(m.Layers) {
-			if !cosign.MayBeSignature(layer.MediaType) || layer.Size > maxSignature || i+len(layers) >= maxSignatureReads {
+			if !cosign.MayBeSignature(layer.MediaType) || layer.Size > maxSignature || reads >= maxSignatureReads {
 				continue
 			}
 
+			reads++
 			var content bytes.Buffer
-			if err := r.download(ctx, "blobs", layer.Digest, maxSignature, &content); err != nil {
-				return nil, err
+			if err := r.download(ctx, "blobs", layer.Digest, maxSignature, &content); statusOf(err) == http.StatusNotFound {
+				missing = append(missing, "blobs/"+layer.Digest)
+				continue
+			} else if err != nil {
+				return nil, nil, err
 			}
 			layers = append(layers, cosign.Layer{MediaType: layer.MediaType, Annotations: layer.Annotations, Content: content.Bytes()})
 		}
 	}
-	return layers, nil
+	return layers, missing, nil
+}
+
+// lacksAll reports whether the registry says of each path that it does not exist.
+func (r *registry) lacksAll(ctx context.Context, paths []string) bool {
+	return !slices.ContainsFunc(paths, func(path string) bool {
+		_, err := r.get(ctx, path, maxManifest, io.Discard)
+		return statusOf(err) != http.StatusNotFound
+	})
 }
 
 const (
@@ -168,5 +184,10 @@ func checkOrder(a *artifact, from position) error {
 	}
 
 	reason := fmt.Sprintf("%s: it is from %s, and that from %s", notNewer, a.created.Format(time.RFC3339), installed.Format(time.RFC3339))
-	return refuse(a.id, reason, "publish a newer commit, or run `poplin sync now --accept-rewrite "+syncstate.Label(a.digest)+"` on each host")
+	accept := "run `poplin sync now --accept-rewrite " + syncstate.Label(a.digest) + "` on each host"
+	if installed.After(time.Now()) {
+		return refuse(a.id, reason+", which is in the future", "check the clocks of this host and of the publisher; "+
+			"if this artifact is the newest, "+accept)
+	}
+	return refuse(a.id, reason, "publish a newer commit, or "+accept)
 }

@@ -252,3 +252,53 @@ func TestSetupDeploysASignedArtifact(t *testing.T) {
 		t.Errorf("without a key: %v", err)
 	}
 }
+
+// TestSignatureThatArrivesInParts has a replica of a registry that lists a signature before it has the signature's content.
+func TestSignatureThatArrivesInParts(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"manifests", "blobs"} {
+		r, key := newSigningRegistry(t)
+		digest := r.push(":")
+		index := key.bundle(digest)
+		r.pushManifest(tagFor(digest), index)
+
+		late := "manifests/" + index.Manifests[1].Digest
+		if kind == "blobs" {
+			late = r.layerOf(index.Manifests[1].Digest)
+		}
+		content, _ := r.content.LoadAndDelete(late)
+
+		a := start(t, key.options(""))
+		a.refuses(digest, "it is not signed")
+		r.content.Store(late, content)
+		a.accepts(digest)
+	}
+}
+
+func TestLostSignatureHidesNoOther(t *testing.T) {
+	t.Parallel()
+	r, key := newSigningRegistry(t)
+	digest := key.signWithTag(r.push(":"))
+	r.content.Delete(r.layerOf(tagFor(digest) + ".sig"))
+	r.pushManifest(tagFor(digest), key.bundle(digest))
+
+	start(t, key.options("")).accepts(digest)
+}
+
+func TestInstalledArtifactFromTheFuture(t *testing.T) {
+	t.Parallel()
+	r, key := newSigningRegistry(t)
+	r.created = time.Now().AddDate(10, 0, 0)
+	key.signWithTag(r.push(":"))
+	a := start(t, key.options(""))
+
+	r.created = time.Now().Add(-time.Hour)
+	next := key.signWithTag(r.push("touch net/x.yaml"))
+	a.refuses(next, "which is in the future")
+	if remedy := a.status().Refused.Remedy; strings.Contains(remedy, "newer commit") || !strings.Contains(remedy, syncstate.Label(next)) {
+		t.Errorf("remedy: %s", remedy)
+	}
+
+	check(t, a.now(Request{AcceptRewrite: syncstate.Label(next)}).Err())
+	a.accepts(key.signWithTag(r.push("touch net/y.yaml")))
+}
