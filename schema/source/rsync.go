@@ -75,11 +75,11 @@ type transfers struct {
 	firstFile, lastFile time.Time
 
 	incoming  Incoming
-	created   string        // the latest file with a temporary name since the tree was complete, from events
-	lastSeen  time.Time     // when a receiver or a new temporary file of rsync was last seen
-	exits     map[int]exit  // by process ID
-	failed    *IncomingFile // from an exit, until interrupted has checked it
-	dismissed time.Time     // earlier leftovers do not count
+	created   string       // the latest file with a temporary name since the tree was complete, from events
+	lastSeen  time.Time    // when a receiver or a new temporary file of rsync was last seen
+	exits     map[int]exit // by process ID
+	failed    *exit        // until interrupted has checked it
+	dismissed time.Time    // earlier leftovers do not count
 }
 
 // observe notes the progress of the receivers in the folders of a scan, and the temporary files that are open there.

@@ -14,6 +14,7 @@ type exit struct {
 	process *os.File     // a pidfd
 	seen    time.Time    // when its receiver was last seen
 	state   IncomingFile // of the root, at that time
+	givenUp string       // the temporary file that its receiver has removed as its last act, or ""
 }
 
 // watchExits follows the processes of the active receivers, and records the failure of one that has ended.
@@ -34,7 +35,12 @@ func (t *transfers) watchExits(s *scan, now time.Time) {
 		if t.exits == nil {
 			t.exits = make(map[int]exit)
 		}
-		t.exits[r.parent] = exit{e.process, now, IncomingFile{Began: progressed.UnixNano(), Modified: root.ModTime().UnixNano()}}
+		if r.file != "" {
+			e.givenUp = ""
+		}
+		e.seen = now
+		e.state = IncomingFile{Began: progressed.UnixNano(), Modified: root.ModTime().UnixNano()}
+		t.exits[r.parent] = e
 	}
 
 	for pid, e := range t.exits {
@@ -43,10 +49,27 @@ func (t *transfers) watchExits(s *scan, now time.Time) {
 			continue
 		}
 
-		if isInterrupted {
-			t.failed = &e.state
+		if isInterrupted && (t.failed == nil || !e.seen.Before(t.failed.seen)) {
+			t.failed = &e
 		}
 		_ = e.process.Close()
 		delete(t.exits, pid)
 	}
+}
+
+// noteGivenUp records that a temporary file of rsync was removed, and has not become its final file.
+func (t *transfers) noteGivenUp(name string) {
+	for pid, e := range t.exits {
+		e.givenUp = name
+		t.exits[pid] = e
+	}
+	if t.failed != nil {
+		t.failed.givenUp = name
+	}
+}
+
+// isRepeated reports whether a later transfer has brought the file that a failed one has given up.
+// The times of the documents do not show that if the later transfer begins within overtakeMargin.
+func (e *exit) isRepeated(root *os.Root) bool {
+	return e.givenUp != "" && e.state.hasArrived(root, e.givenUp)
 }

@@ -71,7 +71,10 @@ func (t *transfers) noteEvent(name string, op fsnotify.Op) {
 		t.created = name
 	case op.Has(fsnotify.Rename):
 		delete(t.incoming, name)
-	case op.Has(fsnotify.Remove) && name == t.created && !isKnown && time.Since(t.lastSeen) < abandonAfter:
+	case op.Has(fsnotify.Remove) && isKnown:
+		t.noteGivenUp(name)
+	case op.Has(fsnotify.Remove) && name == t.created && time.Since(t.lastSeen) < abandonAfter:
+		t.noteGivenUp(name)
 		t.add(name, IncomingFile{Began: time.Now().UnixNano()})
 	}
 }
@@ -101,8 +104,8 @@ func (t *transfers) interrupted(s *scan) bool {
 		}
 	}
 
-	if !found && t.failed != nil && t.failed.checkUnfinished(root, s, noFile) {
-		t.add(noFile, *t.failed)
+	if !found && t.failed != nil && !t.failed.isRepeated(root) && t.failed.state.checkUnfinished(root, s, noFile) {
+		t.add(noFile, t.failed.state)
 		found = true
 	}
 	t.failed = nil

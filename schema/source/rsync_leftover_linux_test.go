@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -71,5 +72,24 @@ func TestDeletedDotfileIsNoInterruption(t *testing.T) {
 	}
 	if found := tr.running(scanRoot(root), time.Now(), false); found != nil {
 		t.Errorf("after the second transfer: %+v", found)
+	}
+}
+
+// TestImmediateRetry has a script that repeats a failed transfer at once.
+func TestImmediateRetry(t *testing.T) {
+	t.Parallel()
+	for name, flags := range map[string][]string{"with times": plainFlags, "without times": {"-r", "--delete"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newPush(t, "sub/large.txt", flags)
+			w := follow(t, Options{Root: p.root, Quiet: time.Second})
+			waitForFiles(t, w, beforeRename)
+
+			group := p.startLocally(t)
+			until(t, "a part of the large file", p.hasBegun)
+			p.kill(t, group, syscall.SIGINT)
+			p.complete(t, flags...)
+			waitForFiles(t, w, afterRename)
+		})
 	}
 }
