@@ -31,7 +31,7 @@ const (
 // The messages.
 const (
 	isSubmodule = "hosts do not get the files of this submodule from git; commit the files themselves, for example with 'git subtree'"
-	isUntracked = "git does not track this file, so hosts do not get it; run 'git add'"
+	isUntracked = "git does not track this file, so hosts do not get it from git; run 'git add'"
 	isIgnored   = "git ignores this file, so hosts do not get it; run 'git add --force', or list it in " + ignoreFile
 	isInLFS     = "hosts get a pointer of Git LFS from git, not this file; run 'git lfs untrack' and 'git add --renormalize'"
 	isFiltered  = "hosts get this file as git stores it, after the filter %.40q; remove the filter from .gitattributes if it changes the file"

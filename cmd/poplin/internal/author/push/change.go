@@ -33,13 +33,16 @@ type Change struct {
 	Delete []string `json:"delete,omitempty"`
 	// MoveAside has what no push has written, and is a document or in the way of a file.
 	MoveAside []string `json:"moveAside,omitempty"`
+
+	// found has the present files at the paths of this push and of the last one.
+	found Manifest
 }
 
 // IsEmpty reports whether the directory has the files already.
 func (c Change) IsEmpty() bool { return len(c.Write)+len(c.Delete)+len(c.MoveAside) == 0 }
 
 func (c Change) equals(other Change) bool {
-	return slices.Equal(c.Write, other.Write) && slices.Equal(c.Delete, other.Delete) && slices.Equal(c.MoveAside, other.MoveAside)
+	return maps.Equal(c.found, other.found) && slices.Equal(c.Delete, other.Delete) && slices.Equal(c.MoveAside, other.MoveAside)
 }
 
 // comparison finds a Change.
@@ -66,7 +69,7 @@ func (d Directory) Compare() (Change, error) {
 		return Change{}, err
 	}
 
-	c := comparison{Directory: d, last: last, aside: map[string]bool{}, isFolder: map[string]bool{}}
+	c := comparison{Directory: d, last: last, change: Change{found: Manifest{}}, aside: map[string]bool{}, isFolder: map[string]bool{}}
 	for _, step := range []func() error{c.findWritten, c.findOthers, c.findDeleted, c.checkRenames} {
 		if err := step(); err != nil {
 			return Change{}, err
@@ -113,8 +116,8 @@ func (c *comparison) read(name string) (found File, exists bool, err error) {
 	defer content.Close()
 
 	found, err = describe(io.Discard, content)
-	found.IsExecutable = info.Mode()&0o100 != 0
-	return found, true, err
+	c.change.found[name] = found.withMode(info.Mode())
+	return c.change.found[name], true, err
 }
 
 // isPushed reports whether a file has the content that the last push has given it.
@@ -145,19 +148,22 @@ func (c *comparison) findWritten() error {
 
 // findOthers finds the documents that the push lacks, and the files that would give its documents another name or hide some.
 func (c *comparison) findOthers() error {
-	others, unreadable, err := c.Files.otherDocuments(os.DirFS(c.Path), c.Filter)
-	if len(unreadable) > 0 {
-		return &fs.PathError{Op: "read", Path: filepath.Join(c.Path, unreadable[0]), Err: fs.ErrPermission}
+	found, err := c.Files.extrasIn(os.DirFS(c.Path), c.Filter)
+	if len(found.unreadable) > 0 {
+		return &fs.PathError{Op: "read", Path: filepath.Join(c.Path, found.unreadable[0]), Err: fs.ErrPermission}
+	}
+	if len(found.special) > 0 {
+		return fmt.Errorf("%s is no regular file; remove it, or list it in your %s", filepath.Join(c.Path, found.special[0]), source.IgnoreFile)
 	}
 
 	for _, name := range []string{source.IgnoreFile, source.RevisionFile} {
 		_, isSent := c.Files[name]
 		if _, err := os.Lstat(filepath.Join(c.Path, name)); err == nil && !isSent {
-			others = append(others, name)
+			c.aside[name] = true
 		}
 	}
 
-	for _, name := range others {
+	for _, name := range found.documents {
 		c.aside[name] = true
 	}
 	return err

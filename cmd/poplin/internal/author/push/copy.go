@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,7 +39,7 @@ func NewCopy(ctx context.Context, dir, into string) (*Copy, error) {
 	}
 
 	if commit := l.commit(); commit != "" && l.origins[source.RevisionFile] == "" {
-		if err := c.add(source.RevisionFile, strings.NewReader(commit+"\n"), false); err != nil {
+		if err := c.add(source.RevisionFile, strings.NewReader(commit+"\n"), 0o644); err != nil {
 			return nil, err
 		}
 	}
@@ -56,10 +57,10 @@ func (c *Copy) addFile(name, origin string) error {
 	if err != nil {
 		return err
 	}
-	return c.add(name, file, info.Mode()&0o100 != 0)
+	return c.add(name, file, info.Mode())
 }
 
-func (c *Copy) add(name string, content io.Reader, isExecutable bool) error {
+func (c *Copy) add(name string, content io.Reader, mode fs.FileMode) error {
 	target := filepath.Join(c.Dir, name)
 	if err := os.MkdirAll(filepath.Dir(target), 0o700); err != nil {
 		return err
@@ -71,8 +72,7 @@ func (c *Copy) add(name string, content io.Reader, isExecutable bool) error {
 	}
 
 	described, err := describe(file, content)
-	described.IsExecutable = isExecutable
-	c.Files[name] = described
+	c.Files[name] = described.withMode(mode)
 	return errors.Join(err, file.Close())
 }
 
@@ -81,14 +81,14 @@ func (c *Copy) findOmitted(ctx context.Context, l *lister) error {
 	c.Patterns, _ = os.ReadFile(filepath.Join(c.Dir, source.IgnoreFile)) // there need not be one
 	filter, _ := source.ParseFilter(c.Patterns)                          // the validation reports the error
 
-	omitted, unreadable, err := c.Files.otherDocuments(os.DirFS(l.dir), filter)
-	for _, name := range unreadable {
+	found, err := c.Files.extrasIn(os.DirFS(l.dir), filter)
+	for _, name := range found.unreadable {
 		if l.top != "" && !isIgnoredByGit(ctx, filepath.Join(l.dir, name)) {
 			return fmt.Errorf("the folder %s cannot be read: %w", name, os.ErrPermission)
 		}
 	}
 
-	c.Omitted = omitted
+	c.Omitted = found.documents
 	return err
 }
 

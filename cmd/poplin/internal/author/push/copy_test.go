@@ -61,6 +61,22 @@ func TestSendsNothingIfGitFails(t *testing.T) {
 	}
 }
 
+func TestRefusesSparseCheckout(t *testing.T) {
+	dir := inClone(t, files{"a/a.yaml": "1", "b/policy.yaml": "1"}, "commit; git sparse-checkout set a")
+	if _, err := NewCopy(t.Context(), dir, t.TempDir()); err == nil || !strings.Contains(err.Error(), "sparse checkout lacks") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestFindClone(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(write(t, t.TempDir(), files{"repo/.git/HEAD": "", "repo/network/a.yaml": "", "config": "-> repo/network"}))
+	must(t, err)
+
+	if got := FindClone(dir + "/config"); got != dir+"/repo" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestSendsInnerClones(t *testing.T) {
 	dir := inClone(t, files{"in/.gitignore": "*.key", "in/a.key": "secret", "in/a.yaml": "1"}, "cd in; git init -q; commit")
 	expectFiles(t, copyOf(t, dir).Dir, files{"in/.gitignore": "*.key", "in/a.yaml": "1"})
@@ -93,7 +109,7 @@ func TestRefusesLinks(t *testing.T) {
 
 	for target, want := range map[string]string{
 		outside:          "absolute or leaves",
-		"../a.key":       "git does not track",
+		"../a.key":       "ignored by git",
 		"../common":      "new.yaml, which git does not track",
 		"../private":     "ignored by git",
 		"own.key":        "ignored by git",

@@ -163,13 +163,15 @@ func (d Directory) Receive(c Change, contents io.Reader) (kept string, err error
 	defer unlock()
 
 	// Another push may have come first. It has then removed the staging folder.
-	if now, err := d.Compare(); err == nil && (!now.equals(c) || IsInterrupted(d.Path)) {
+	if now, err := d.Compare(); err == nil && (!now.equals(c) || IsInterrupted(d.Path) || errors.Is(stageErr, fs.ErrNotExist)) {
 		return "", ErrChanged
 	} else if err := errors.Join(stageErr, err); err != nil {
 		return "", err
 	}
 
-	if err := w.Rename(staging, source.PushReady); err != nil {
+	if err := w.Rename(staging, source.PushReady); errors.Is(err, fs.ErrNotExist) {
+		return "", ErrChanged
+	} else if err != nil {
 		return "", err
 	}
 	return filepath.Join(d.Path, kept), w.finish()

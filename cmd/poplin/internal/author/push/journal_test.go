@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -217,6 +218,47 @@ func TestOvertakenPushChangesNothing(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	expectFiles(t, host, after)
+}
+
+func TestOvertakenEditOfTheSameFile(t *testing.T) {
+	host := t.TempDir()
+	pushTo(t, host, files{"a.yaml": "1"})
+
+	d, change, contents := offer(t, host, files{"a.yaml": "planned without the policy"})
+	pushTo(t, host, files{"a.yaml": "with a policy"})
+
+	if _, err := d.Receive(change, contents); !errors.Is(err, ErrChanged) {
+		t.Errorf("got %v", err)
+	}
+	expectFiles(t, host, files{"a.yaml": "with a policy"})
+}
+
+func TestModes(t *testing.T) {
+	dir := write(t, t.TempDir(), files{"key": "", "script": "", "shared": ""})
+	for name, mode := range map[string]fs.FileMode{"key": 0o600, "script": 0o775, "shared": 0o666} {
+		must(t, os.Chmod(filepath.Join(dir, name), mode))
+	}
+
+	d := Directory{Path: t.TempDir(), Files: copyOf(t, dir).Files}
+	change, err := d.Compare()
+	must(t, err)
+	_, err = d.Receive(change, strings.NewReader(""))
+	must(t, err)
+
+	for name, want := range map[string]fs.FileMode{"key": 0o600, "script": 0o755, "shared": 0o644} {
+		if info, err := os.Stat(filepath.Join(d.Path, name)); err != nil || info.Mode() != want {
+			t.Errorf("%s: %v, %v; want %v", name, info, err, want)
+		}
+	}
+}
+
+func TestFIFOFailsBeforeTheChange(t *testing.T) {
+	d := Directory{Path: t.TempDir(), Files: Manifest{"a.yaml": {}}}
+	must(t, syscall.Mkfifo(filepath.Join(d.Path, "queue"), 0o600))
+
+	if _, err := d.Compare(); err == nil || !strings.Contains(err.Error(), "queue is no regular file") {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestHostRefusesNames(t *testing.T) {

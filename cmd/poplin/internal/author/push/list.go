@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"unicode/utf8"
 
@@ -53,13 +54,7 @@ func list(ctx context.Context, dir string) (l *lister, err error) {
 		return nil, err
 	}
 
-	// The repositories of / and /etc, as of etckeeper, do not version the documents.
-	for top := l.dir; top != "/" && top != "/etc" && l.top == ""; top = filepath.Dir(top) {
-		if durable.HasEntry(filepath.Join(top, ".git")) {
-			l.top = top
-		}
-	}
-
+	l.top = FindClone(l.dir)
 	l.isIgnored = l.top != "" && l.top != l.dir && isIgnoredByGit(ctx, l.dir)
 	if l.top == "" || l.isIgnored {
 		l.own, err = listWithoutGit(l.dir, nil)
@@ -72,6 +67,18 @@ func list(ctx context.Context, dir string) (l *lister, err error) {
 
 	slices.Sort(l.own)
 	return l, l.findOrigins()
+}
+
+// FindClone returns the root of the git clone that has an absolute path, or "". It needs no git.
+// The repositories of / and /etc, as of etckeeper, do not version the documents.
+func FindClone(dir string) string {
+	dir, _ = filepath.EvalSymlinks(dir) // a missing directory is in no clone
+	for ; filepath.IsAbs(dir) && dir != "/" && dir != "/etc"; dir = filepath.Dir(dir) {
+		if durable.HasEntry(filepath.Join(dir, ".git")) {
+			return dir
+		}
+	}
+	return ""
 }
 
 func isIgnoredByGit(ctx context.Context, name string) bool {
@@ -104,12 +111,20 @@ func listWithGit(ctx context.Context, dir string) (entries []string, err error) 
 		return nil, err
 	}
 
+	// The tag S marks the files that a sparse checkout leaves out.
+	tagged := sync.OnceValue(func() string {
+		out, _ := clone.Git(ctx, dir, "ls-files", "-z", "-t") // it has just worked
+		return "\x00" + out
+	})
+
 	for _, name := range names {
 		// git also lists deleted files, and those whose folder has become a link.
 		info, err := os.Lstat(name)
 		parent, _ := filepath.EvalSymlinks(filepath.Dir(name))
 
 		switch {
+		case errors.Is(err, fs.ErrNotExist) && strings.Contains(tagged(), "\x00S "+relative(dir, name)+"\x00"):
+			return nil, fmt.Errorf("this sparse checkout lacks %s; add it with `git sparse-checkout`", name)
 		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
 		case err != nil:
 			return nil, err
@@ -207,6 +222,8 @@ func (l *lister) findOrigins() error {
 			l.origins[name] = file
 			size += info.Size()
 		case strings.HasPrefix(path.Base(name), ".#"): // Emacs locks a file with a link that leads nowhere
+		case info.Mode().Type() == fs.ModeSymlink && l.top == "":
+			return fmt.Errorf("%s: outside of a git clone, a symbolic link must be relative, and lead to files of the directory", name)
 		case info.Mode().Type() == fs.ModeSymlink:
 			return fmt.Errorf("%s: %w; correct it, or list it in .gitignore", name, deploy.CheckLink(l, origin))
 		case source.IsDocument(name):
@@ -268,6 +285,7 @@ func (l *lister) trackedAt(target string) (entries []string, err error) {
 
 	switch info, statErr := os.Lstat(target); {
 	case statErr != nil || slices.Contains(strings.Split(relative(l.top, target), "/"), ".git"):
+	case !l.tracked[target] && isIgnoredByGit(l.ctx, target):
 	case info.IsDir():
 		entries, err = listWithGit(l.ctx, target)
 	default:

@@ -27,13 +27,25 @@ type File struct {
 	Sum          string `json:"sha256"`
 	Size         int64  `json:"size"`
 	IsExecutable bool   `json:"executable,omitempty"`
+	// IsPrivate says that only the owner may read it, as with a key.
+	IsPrivate bool `json:"private,omitempty"`
+}
+
+func (f File) withMode(mode fs.FileMode) File {
+	f.IsExecutable = mode&0o100 != 0
+	f.IsPrivate = mode&0o044 == 0
+	return f
 }
 
 func (f File) mode() fs.FileMode {
+	mode := fs.FileMode(0o644)
 	if f.IsExecutable {
-		return 0o755
+		mode = 0o755
 	}
-	return 0o644
+	if f.IsPrivate {
+		mode &= 0o700
+	}
+	return mode
 }
 
 // Manifest has the files of a directory by their paths.
@@ -73,9 +85,14 @@ func describe(to io.Writer, content io.Reader) (File, error) {
 	return File{Sum: fmt.Sprintf("%x", hash.Sum(nil)), Size: size}, err
 }
 
-// otherDocuments returns the entries of a directory from which a daemon would read documents, although the manifest lacks them.
-// It also returns the folders that it has no permission to read.
-func (m Manifest) otherDocuments(dir fs.FS, filter source.Filter) (others, unreadable []string, err error) {
+// extras are the entries of a directory that matter to a daemon, although a manifest lacks them.
+type extras struct {
+	documents  []string // with the links that may lead to some
+	unreadable []string // folders
+	special    []string // FIFOs, sockets and devices, for which a daemon refuses the directory
+}
+
+func (m Manifest) extrasIn(dir fs.FS, filter source.Filter) (found extras, err error) {
 	folders := m.folders()
 
 	err = fs.WalkDir(dir, ".", func(name string, entry fs.DirEntry, err error) error {
@@ -83,7 +100,7 @@ func (m Manifest) otherDocuments(dir fs.FS, filter source.Filter) (others, unrea
 
 		switch {
 		case errors.Is(err, fs.ErrPermission):
-			unreadable = append(unreadable, name)
+			found.unreadable = append(found.unreadable, name)
 		case err != nil || name == ".":
 			return err
 		case isSent || strings.HasPrefix(entry.Name(), ".") || filter.Ignores(name, entry.IsDir()):
@@ -92,11 +109,13 @@ func (m Manifest) otherDocuments(dir fs.FS, filter source.Filter) (others, unrea
 			}
 		case entry.IsDir() || folders[name]:
 		case source.IsDocument(name) || entry.Type() == fs.ModeSymlink && !isFile(dir, name):
-			others = append(others, name)
+			found.documents = append(found.documents, name)
+		case entry.Type()&^fs.ModeSymlink != 0:
+			found.special = append(found.special, name)
 		}
 		return nil
 	})
-	return others, unreadable, err
+	return found, err
 }
 
 // isFile reports whether a link leads to something that cannot be a folder of documents.

@@ -199,7 +199,7 @@ func (s *session) explain(err error) error {
 	case s.sudoFailed:
 		return fmt.Errorf("%s cannot run `sudo -n poplin`; install the package, and allow that without a password, or log in as root", name)
 	case exit.ExitCode() == exitNotFound:
-		return fmt.Errorf("%s lacks that program in its PATH; install its package there", name)
+		return fmt.Errorf("%s lacks Poplin in its PATH; install the package there", name)
 	case exit.ExitCode() == exitUsage && !s.host.isAskedForRelease:
 		if err := record.CheckRelease(name, s.host.Release(s.ctx)); err != nil {
 			return err

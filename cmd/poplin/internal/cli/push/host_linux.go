@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -99,10 +100,10 @@ func (h *host) serve(c *cobra.Command) error {
 func failureOf(err error) report {
 	code, message := exit.Status(exit.FromDaemon(err))
 	if invalid, ok := errors.AsType[*api.InvalidError](err); ok {
-		return report{Code: code, Error: "the node would reject these documents", Diagnostics: invalid.Diagnostics}
+		return report{Code: code, Error: "the node would reject these documents; check that they are those of its cluster", Diagnostics: invalid.Diagnostics}
 	}
 
-	if errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0 {
+	if strings.Contains(message, fs.ErrPermission.Error()) && os.Geteuid() != 0 { // a plan passes on only the text of that error
 		message += "\nLog in as root, or add --sudo"
 	}
 	return report{Code: code, Error: message}
@@ -140,15 +141,20 @@ func (h *host) describe(ctx context.Context) (greeting hello, err error) {
 	}
 
 	greeting = hello{Node: h.Node, HasGossipKey: durable.Exists(h.keyFile), PublicKeys: []string{status.PublicKey, status.NextKey}}
+	keys, _ := cmdutil.ReadText(h.keyFile) // only root can
+	for _, key := range provision.GossipKeysIn(keys) {
+		greeting.GossipKeySums = append(greeting.GossipKeySums, fmt.Sprintf("%x", sha256.Sum256(key)))
+	}
 	if key, err := provision.PublicKey(h.StateDir); err == nil { // only root can read it
 		greeting.PublicKeys = append(greeting.PublicKeys, key)
 	}
 
+	clone := push.FindClone(h.ConfigDir)
 	switch link, _ := os.Readlink(h.ConfigDir); {
 	case status.Sync != nil || strings.HasPrefix(link, gitsync.DefaultDir+"/"):
-		greeting.Follows = "it fetches its documents itself"
-	case durable.HasEntry(filepath.Join(h.ConfigDir, ".git")):
-		greeting.Follows = h.ConfigDir + " is a git clone; if nothing pulls there, delete its .git, and push again"
+		greeting.Follows = h.ConfigDir + " is a link to what it fetches; it needs the commit"
+	case clone != "":
+		greeting.Follows = "its documents are in the git clone " + clone + "; if nothing pulls there, delete its .git, and push again"
 	}
 
 	var addressErr error
@@ -347,7 +353,7 @@ type reasonReporter struct {
 
 func (r *reasonReporter) note(reason string, isDone bool) {
 	if !isDone && reason != r.last && time.Since(r.since) >= time.Second {
-		r.say("has the files; %s", reason)
+		r.say("waiting: %s", reason)
 		r.last = reason
 		r.since = time.Now()
 	}

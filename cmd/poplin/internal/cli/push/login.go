@@ -56,7 +56,7 @@ func (p *pusher) logIn(ctx context.Context, n *schema.Node) (s *session, err err
 		quiet.Options = append([]string{"-o", "BatchMode=yes"}, way.Options...)
 
 		done := p.pace()
-		s, err = open(ctx, quiet)
+		s, err = openWithin(ctx, quiet, min(p.timeout, helloTimeout))
 		done()
 
 		if err != nil && needsAnswer.MatchString(err.Error()) && hasTerminal() {
@@ -100,12 +100,14 @@ func (p *pusher) waysTo(ctx context.Context, n *schema.Node) []remote.Host {
 		to.Address = n.Addresses[0].String()
 	}
 
-	ways := []remote.Host{{Destination: n.Meta.Annotations[schema.PushHostAnnotation], Sudo: p.sudo}}
-	if ways[0].Destination == "" {
+	// A host on which root logs in may lack sudo.
+	login := n.Meta.Annotations[schema.PushHostAnnotation]
+	ways := []remote.Host{{Destination: login, Sudo: p.sudo && !strings.HasPrefix(strings.TrimPrefix(login, "ssh://"), "root@")}}
+	if login == "" {
 		ways = remote.DirectWays(ctx, to, p.sudo)
 	}
 	if p.via != "" {
-		ways = append(ways, remote.Host{Destination: p.via, Sudo: p.sudo}.WaysTo(ctx, to)[0])
+		ways = slices.Insert(ways, 0, remote.Host{Destination: p.via, Sudo: p.sudo}.WaysTo(ctx, to)[0])
 	}
 	return ways
 }
@@ -123,6 +125,16 @@ func (h hello) checkIs(n *schema.Node) error {
 		return fmt.Errorf("has neither an address nor the key of the Node at %s, so it may belong to another cluster", n.Place)
 	}
 	return nil
+}
+
+// helloTimeout limits a login without questions. ssh has no limit for a profile or a home directory that hangs.
+const helloTimeout = 30 * time.Second
+
+// openWithin is open with a limit for the login, but not for the session.
+func openWithin(ctx context.Context, h remote.Host, limit time.Duration) (*session, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer time.AfterFunc(limit, func() { cancel(fmt.Errorf("%s has not answered within %s", h.Destination, limit)) }).Stop()
+	return open(ctx, h)
 }
 
 // open logs in one way, and reads the host's hello.

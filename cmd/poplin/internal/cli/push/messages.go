@@ -31,6 +31,8 @@ type hello struct {
 	// Follows says why the host takes no push, or is "".
 	Follows      string `json:"follows,omitempty"`
 	HasGossipKey bool   `json:"hasGossipKey,omitempty"`
+	// GossipKeySums has a checksum of each key in that file. It is empty if the user cannot read it.
+	GossipKeySums []string `json:"gossipKeySums,omitempty"`
 }
 
 // offer has the revision. With WantsGossipKey it has nothing else, and the host ends after its report.

@@ -3,6 +3,8 @@
 //	push.go        validates a copy of the directory, and leads each node through the steps
 //	login.go       reaches a host, and checks that it is the node
 //	review.go      shows the plans, and asks the user
+//	gossip_key.go  gives new hosts the key of the cluster
+//	outcome.go     sums up
 //	messages.go    is what both sides say
 //	host_linux.go  is the host's side
 package push
@@ -13,15 +15,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
+	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/push"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
@@ -67,8 +69,9 @@ type pusher struct {
 	terminal sync.Mutex
 	logins   chan struct{} // see pace
 
-	shown     map[string]bool // the consequences and notes that the user has seen
-	gossipKey []byte
+	shown       map[string]bool // the consequences and notes that the user has seen
+	isEncrypted bool            // the cluster's gossip is
+	gossipKey   []byte
 }
 
 // node is a Node on its way through a push.
@@ -78,10 +81,13 @@ type node struct {
 
 	plan   api.Plan
 	change push.Change
+	isSent bool // all files have left this machine
 	err    error
 }
 
 func (n *node) name() string { return n.Meta.Name.Name }
+
+func namesOf(nodes []*node) string { return strings.Join(lists.Map(nodes, (*node).name), ", ") }
 
 func (n *node) isLeftAlone() bool { return n.err == nil && n.hello.Follows != "" }
 
@@ -101,12 +107,20 @@ func NewCommand() *cobra.Command {
 	c.Flags().BoolVarP(&p.verbose, "verbose", "v", false, "show the whole plan of each node")
 	c.Flags().BoolVar(&p.sudo, cmdutil.SudoFlag, false, "log in as your own user, and use sudo; it must need no password")
 	c.Flags().StringVar(&p.via, "via", "", "pass through the node `[USER@]HOST` to hosts that you cannot reach, such as those behind NAT")
-	c.Flags().DurationVar(&p.timeout, "timeout", 5*time.Minute, "maximum time to wait for a node that has the files")
+	c.Flags().DurationVar(&p.timeout, "timeout", 5*time.Minute, "maximum time to wait for the plan of a node, and then for its result")
 	return c
 }
 
 func (p *pusher) run(c *cobra.Command, args []string) error {
+	// The copy must not outlast a terminal that is closed.
+	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGHUP)
+	defer stop()
+	c.SetContext(ctx)
 	p.command = c
+
+	if info, err := os.Stat(args[0]); err != nil || !info.IsDir() {
+		return fmt.Errorf("%s is no directory; name the one with all documents", args[0])
+	}
 
 	dir, err := os.MkdirTemp("", "poplin-push-")
 	if err != nil {
@@ -114,15 +128,15 @@ func (p *pusher) run(c *cobra.Command, args []string) error {
 	}
 	defer os.RemoveAll(dir)
 
-	if p.files, err = push.NewCopy(c.Context(), args[0], dir); err != nil {
-		return exit.With(exit.Runtime, fmt.Errorf("nothing was pushed: %w", err))
+	if p.files, err = push.NewCopy(ctx, args[0], dir); err != nil {
+		return exit.With(exit.Invalid, fmt.Errorf("nothing was pushed: %w", err))
 	}
 	if err := p.validate(args[0]); err != nil {
 		return err
 	}
 
-	p.pushAll(c.Context())
-	return p.outcome()
+	p.pushAll(ctx)
+	return p.outcome(ctx.Err() != nil)
 }
 
 // validate checks the copy, and sets the tree and the nodes.
@@ -147,6 +161,7 @@ func (p *pusher) validate(dir string) error {
 		display.Printf(p.command.ErrOrStderr(), "Warning: a push deploys no Project; hosts take those only from `poplin sync`\n")
 	}
 
+	p.isEncrypted = config.Cluster.Gossip.Encrypted
 	p.tree = api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files}
 	for _, n := range config.Nodes {
 		if !n.External {
@@ -200,7 +215,7 @@ func (p *pusher) pushAll(ctx context.Context) {
 			case planning.Err() != nil:
 				n.err = context.Cause(planning)
 				n.close()
-			case keyErr != nil && !n.hello.HasGossipKey:
+			case keyErr != nil && p.needsKey(n):
 				p.fail(n, keyErr)
 				n.close()
 			default:
@@ -244,20 +259,27 @@ func (q *queue) next() (batch []*node) {
 	return batch
 }
 
+// noticeAfter is how long a host may be silent before the user learns which one it is.
+const noticeAfter = 3 * time.Second
+
 // prepare logs in, and gets the node's plan. It gives up when planning ends, but the login lasts as long as ctx.
 func (p *pusher) prepare(ctx, planning context.Context, n *node) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer context.AfterFunc(planning, func() { cancel(context.Cause(planning)) })()
 
+	notice := time.AfterFunc(noticeAfter, func() { p.say(n, "waiting for its answer") })
+	defer notice.Stop()
+
 	if n.session, err = p.logIn(ctx, n.Node); err != nil {
 		return err
 	}
 	if n.hello.Follows != "" {
-		p.say(n, "left alone, because "+n.hello.Follows)
+		p.say(n, "left alone with its revision, because "+n.hello.Follows)
 		n.close()
 		return nil
 	}
 
+	defer time.AfterFunc(p.timeout, func() { cancel(fmt.Errorf("the host has sent no plan within %s", p.timeout)) }).Stop()
 	answer, err := n.ask(offer{Tree: p.tree, Files: p.files.Files, Patterns: p.files.Patterns})
 	if err != nil || answer.Plan == nil {
 		n.close()
@@ -269,44 +291,12 @@ func (p *pusher) prepare(ctx, planning context.Context, n *node) (err error) {
 	return nil
 }
 
-func hasKey(n *node) bool { return n.hello.HasGossipKey }
-
-// lacksKeyFor reports whether some nodes need the gossip key, and no host that has answered can give it.
-func (p *pusher) lacksKeyFor(batch, answered []*node) bool {
-	return len(batch) > 0 && p.gossipKey == nil && !slices.ContainsFunc(answered, hasKey)
-}
-
-// findKey sets the gossip key if a node needs it. It passes through the memory of this machine, and never reaches its disk.
-func (p *pusher) findKey(ctx context.Context, batch, answered []*node) (err error) {
-	if p.gossipKey != nil || lists.Count(batch, hasKey) == len(batch) {
-		return nil
-	}
-	if p.lacksKeyFor(batch, answered) {
-		p.gossipKey = provision.NewGossipKey()
-		return nil
-	}
-
-	member := lists.First(answered, hasKey)
-	s, err := p.logIn(ctx, member.Node)
-	if err == nil {
-		defer s.close()
-
-		var answer report
-		answer, err = s.ask(offer{WantsGossipKey: true})
-		p.gossipKey = answer.GossipKey
-	}
-	if err != nil {
-		return fmt.Errorf("cannot copy the gossip key of %s: %w", member.name(), err)
-	}
-	return nil
-}
-
 // deliver gives a node its order and its files, and prints its progress to the end.
 func (p *pusher) deliver(n *node) {
 	defer n.close()
 
 	o := order{Timeout: p.timeout}
-	if !n.hello.HasGossipKey {
+	if p.needsKey(n) {
 		o.GossipKey = p.gossipKey
 	}
 
@@ -315,7 +305,7 @@ func (p *pusher) deliver(n *node) {
 	if sendErr == nil {
 		sendErr = p.files.Send(n.input, n.change.Write)
 	}
-	if sendErr != nil {
+	if n.isSent = sendErr == nil; !n.isSent {
 		n.input.Close()
 	}
 
@@ -339,29 +329,11 @@ func (p *pusher) say(n *node, line string) {
 }
 
 func (p *pusher) fail(n *node, err error) {
-	n.err = err
+	if n.err = err; p.command.Context().Err() != nil {
+		return
+	}
 
 	p.terminal.Lock()
 	defer p.terminal.Unlock()
 	display.PrintError(p.command.ErrOrStderr(), n.name()+": "+err.Error())
-}
-
-// outcome sums up what has become of all nodes.
-func (p *pusher) outcome() error {
-	failed := lists.Filter(p.nodes, func(n *node) bool { return n.err != nil })
-	names := strings.Join(lists.Map(failed, (*node).name), ", ")
-
-	switch {
-	case slices.ContainsFunc(failed, func(n *node) bool { return errors.Is(n.err, errDeclined) }):
-		return exit.With(exit.Differences, fmt.Errorf("nothing was pushed to %s, because %w", names, errDeclined))
-	case len(failed) > 0:
-		code := exit.Runtime
-		if failure, ok := errors.AsType[hostError](failed[0].err); ok && slices.Contains([]int{exit.Invalid, exit.HeldBack}, failure.Code) {
-			code = failure.Code
-		}
-		return exit.With(code, fmt.Errorf("the push is not complete on %s; remove the cause, and repeat it", names))
-	case lists.Count(p.nodes, (*node).isLeftAlone) == len(p.nodes):
-		return exit.With(exit.Runtime, errors.New("no host takes a push; commit the documents, and run `git push`"))
-	}
-	return nil
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-var errDeclined = errors.New("the plan is harmful; confirm it in a terminal, or add --yes")
+var errDeclined = errors.New("the harmful plan was not confirmed; in a script, add --yes")
 
 // review prints the plans of some nodes, and reports whether they may be applied. It asks only about what the user has not seen yet.
 func (p *pusher) review(batch, answered []*node) bool {
@@ -33,7 +33,8 @@ func (p *pusher) review(batch, answered []*node) bool {
 		silent := lists.Map(lists.Without(p.nodes, answered), (*node).name)
 		news.Consequences = slices.Insert(news.Consequences, 0, api.Consequence{
 			Severity: api.Harmful,
-			What:     "the hosts get a new gossip key, with which they cannot join if one of these runs the cluster: " + fewOf(silent),
+			What: "a new cluster starts, with a new gossip key. Go on only if these hosts, which do not answer, are new too: " +
+				fewOf(silent),
 		})
 	}
 
@@ -43,23 +44,32 @@ func (p *pusher) review(batch, answered []*node) bool {
 		p.writeChange(out, n)
 	}
 
-	return !plan.Fails(news, string(api.Harmful)) || p.yes || p.readsTerminal() && p.confirm(batch)
+	if err := checkKeysAgree(answered); err != nil { // it may be the cause of a long wait
+		display.Printf(p.command.ErrOrStderr(), "Warning: %v\n", err)
+	}
+
+	return !plan.Fails(news, string(api.Harmful)) || p.yes || isTerminal(p.command.InOrStdin()) && p.confirm(batch, news)
 }
 
-func (p *pusher) readsTerminal() bool {
-	file, ok := p.command.InOrStdin().(*os.File)
+func isTerminal(stream any) bool {
+	file, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
 // confirm also returns at Ctrl-C.
-func (p *pusher) confirm(batch []*node) bool {
+func (p *pusher) confirm(batch []*node, news api.Plan) bool {
+	if !isTerminal(p.command.OutOrStdout()) { // the user has not seen the plan
+		plan.WriteFindings(p.command.ErrOrStderr(), news, false)
+	}
+
 	answer := make(chan bool, 1)
-	go func() { answer <- cmdutil.Confirmed(p.command, "Push to "+fewOf(lists.Map(batch, (*node).name))+"?") }()
+	go func() { answer <- cmdutil.Confirmed(p.command, "The plan is harmful. Push to "+namesOf(batch)+"?") }()
 
 	select {
 	case yes := <-answer:
 		return yes
 	case <-p.command.Context().Done():
+		fmt.Fprintln(p.command.ErrOrStderr())
 		return false
 	}
 }
@@ -145,10 +155,10 @@ func (p *pusher) writeChange(out io.Writer, n *node) {
 			n.name(), schema.Plural(files, "changed file"), s.Add, s.Change, s.Delete)
 	}
 
-	if !n.hello.HasGossipKey {
-		display.Printf(out, "%s: %s is to get the gossip key\n", n.name(), n.destination)
+	if p.needsKey(n) {
+		display.Printf(out, "%s: the gossip key goes to %s\n", n.name(), n.destination)
 	}
 	if aside := n.change.MoveAside; len(aside) > 0 {
-		display.Printf(out, "%s: to move aside, because no push has written them: %s\n", n.name(), fewOf(aside))
+		display.Printf(out, "%s: to move aside, as other documents or as in the way: %s\n", n.name(), fewOf(aside))
 	}
 }

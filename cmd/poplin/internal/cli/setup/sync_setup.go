@@ -5,13 +5,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"strings"
 	"syscall"
 	"time"
 
@@ -161,7 +159,7 @@ func InstallGossipKey(from, keyFile string) error {
 	switch {
 	case err != nil:
 		return err
-	case !isGossipKey(key):
+	case len(provision.GossipKeysIn(key)) == 0:
 		return fmt.Errorf("%s is not a gossip key; `poplin key new FILE` creates one", from)
 	case missing:
 		return cmdutil.CreateFile(keyFile, key, 0o600)
@@ -169,16 +167,6 @@ func InstallGossipKey(from, keyFile string) error {
 		return fmt.Errorf("%s differs from %s: leave out --gossip-key, or see `poplin key new --help` to replace the key", from, keyFile)
 	}
 	return nil
-}
-
-// isGossipKey reports whether a file has a line with a key. The daemon checks all lines.
-func isGossipKey(content []byte) bool {
-	for line := range strings.Lines(string(content)) {
-		if key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(line)); err == nil && len(key) == provision.GossipKeySize {
-			return true
-		}
-	}
-	return false
 }
 
 // confirmAccess waits for the operator if standard input is a terminal.
