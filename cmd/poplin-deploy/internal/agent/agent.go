@@ -209,6 +209,14 @@ func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {
 	a.exchangeSoon()
 }
 
+// hasTaken reports whether the workers have the goals of a feed.
+func (a *Agent) hasTaken(feed deploy.Feed) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return feed.Documents == a.settings.Documents && reflect.DeepEqual(feed.Projects, a.settings.Projects)
+}
+
 // assign gives the workers the goals of a new commit. The caller holds the lock.
 func (a *Agent) assign(ctx context.Context, goals map[string]goal) {
 	var changed []string

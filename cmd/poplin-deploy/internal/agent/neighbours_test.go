@@ -96,6 +96,28 @@ func (n *neighbour) Remove(ctx context.Context) error {
 	return nil
 }
 
+// startSharedHost runs an agent that needs some time to read each commit.
+func startSharedHost(t *testing.T, reading time.Duration) *sharedHost {
+	h := &sharedHost{host: &host{t: t, dir: t.TempDir()}}
+	h.commit("v1")
+
+	source := &files.Source{Dir: h.dir}
+	h.Agent = New(Options{
+		Log: slog.New(slog.DiscardHandler), Exchange: h.answer,
+		Commit: func() (*files.Commit, error) {
+			<-time.After(reading)
+			return source.Commit()
+		},
+		Open:    func(_ string, b project.Balancer) (Project, error) { return &neighbour{host: h, balancer: b}, nil },
+		HasData: func(string) bool { return false }, Holds: hold.In(h.dir),
+	})
+
+	var running sync.WaitGroup
+	running.Go(func() { h.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	return h
+}
+
 // run commits projects, each as NAME=PROFILE or NAME=moving, and lets half a minute pass.
 func (h *sharedHost) run(projects string) {
 	feed := deploy.Feed{Documents: "accepted", Moving: map[schema.Name]string{}}
@@ -140,18 +162,7 @@ func TestWhatAProjectWaitsFor(t *testing.T) {
 		"the host's network":    {[]string{"b=port", "a=unchecked-port b=moving", "a=unchecked-port"}, deploy.OK, "", false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			h := &sharedHost{host: &host{t: t, dir: t.TempDir()}}
-			h.commit("v1")
-			h.Agent = New(Options{
-				Log: slog.New(slog.DiscardHandler), Commit: (&files.Source{Dir: h.dir}).Commit, Exchange: h.answer,
-				Open:    func(_ string, b project.Balancer) (Project, error) { return &neighbour{host: h, balancer: b}, nil },
-				HasData: func(string) bool { return false }, Holds: hold.In(h.dir),
-			})
-
-			var running sync.WaitGroup
-			running.Go(func() { h.Run(t.Context()) })
-			t.Cleanup(running.Wait)
-
+			h := startSharedHost(t, 0)
 			for _, commit := range test.commits {
 				h.run(commit)
 			}
@@ -163,4 +174,19 @@ func TestWhatAProjectWaitsFor(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The daemon's feed ends the move of a before the agent has read the commit that renames it.
+func TestRemovalWaitsForTheCommitOfItsFeed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startSharedHost(t, time.Second)
+		for _, commit := range []string{"a=data", "a=moving", "b=empty"} {
+			h.run(commit)
+		}
+
+		got := h.Report().Projects
+		if len(got) != 2 || got[0].Phase != deploy.Moving || got[1].Phase != deploy.Refused {
+			t.Errorf("want a running and b refused, got %+v", got)
+		}
+	})
 }

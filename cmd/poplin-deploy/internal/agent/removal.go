@@ -55,6 +55,7 @@ func (p *pursuit) awaitRelease(ctx context.Context) error {
 	for watched := (time.Time{}); ctx.Err() == nil; wake.Wait(ctx, time.After(busyInterval)) {
 		feed := p.LastFeed()
 		isSelected := slices.ContainsFunc(feed.Projects, func(d deploy.Project) bool { return d.ComposeName == p.name })
+		isTaken := p.agent.hasTaken(feed) // until then, the workers of its heirs may be missing
 
 		awaited := ""
 		switch heirs := p.awaitedHeirs(); {
@@ -62,7 +63,7 @@ func (p *pursuit) awaitRelease(ctx context.Context) error {
 		case feed.Moving[name] != "":
 			phase = deploy.Moving
 			awaited = feed.Moving[name]
-		case feed.Documents == "" || isSelected: // the daemon is starting, or has a revert that the agent has not taken yet
+		case feed.Documents == "" || isSelected || !isTaken: // the daemon is starting, or has a revert or a rename that is not taken yet
 			awaited = "a commit that the daemon has accepted"
 		case heirs != "":
 			p.noteHeir()
