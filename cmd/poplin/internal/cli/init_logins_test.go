@@ -26,7 +26,8 @@ func TestInitAsksHosts(t *testing.T) {
 
 	cluster, err := os.ReadFile("network/cluster.yaml")
 	must(t, err)
-	for _, want := range []string{"mode: enforce", "{ports: [25/tcp]} # postfix", `"alpha", annotations: {push.poplin/host: "root@a.example.com"}`} {
+	const login = `"alpha", annotations: {push.poplin/host: "root@a.example.com"}`
+	for _, want := range []string{"mode: enforce", "{ports: [25/tcp]} # postfix", login} {
 		if !strings.Contains(string(cluster), want) {
 			t.Errorf("no %q in:\n%s", want, cluster)
 		}

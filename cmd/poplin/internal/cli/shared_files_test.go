@@ -21,7 +21,8 @@ func TestExport(t *testing.T) {
 	if code != 0 || stderr != "" {
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}
-	sh(t, `test -z "$(find $OUT -type l -o -name '.*')"; cmp common/web.yaml $OUT/common/web.yaml; cmp tool $OUT/inner; test -x $OUT/common/run`)
+	sh(t, `test -z "$(find $OUT -type l -o -name '.*')"; cmp common/web.yaml $OUT/common/web.yaml
+		cmp tool $OUT/inner; test -x $OUT/common/run`)
 
 	expect(t, "export network "+output, 2, "is not an empty directory")
 	sh(t, "test -f $OUT/cluster.yaml; rm -r $OUT/*; echo 'kind: [' >common/web.yaml")

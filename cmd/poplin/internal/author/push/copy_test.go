@@ -69,7 +69,8 @@ func TestRefusesSparseCheckout(t *testing.T) {
 }
 
 func TestFindClone(t *testing.T) {
-	dir, err := filepath.EvalSymlinks(write(t, t.TempDir(), files{"repo/.git/HEAD": "", "repo/network/a.yaml": "", "config": "-> repo/network"}))
+	all := files{"repo/.git/HEAD": "", "repo/network/a.yaml": "", "config": "-> repo/network"}
+	dir, err := filepath.EvalSymlinks(write(t, t.TempDir(), all))
 	must(t, err)
 
 	if got := FindClone(dir + "/config"); got != dir+"/repo" {

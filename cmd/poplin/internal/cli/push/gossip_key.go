@@ -65,6 +65,7 @@ func checkKeysAgree(nodes []*node) error {
 		return nil
 	}
 
-	return fmt.Errorf("the gossip key of %s differs from that of %s, so they cannot talk; copy %s from the cluster's older hosts to the others",
+	return fmt.Errorf("the gossip key of %s differs from that of %s, so they cannot talk; "+
+		"copy %s from the cluster's older hosts to the others",
 		namesOf(others), namesOf(lists.Without(known, others)), cmdutil.DefaultKeyFile)
 }

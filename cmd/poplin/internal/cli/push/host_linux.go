@@ -100,7 +100,8 @@ func (h *host) serve(c *cobra.Command) error {
 func failureOf(err error) report {
 	code, message := exit.Status(exit.FromDaemon(err))
 	if invalid, ok := errors.AsType[*api.InvalidError](err); ok {
-		return report{Code: code, Error: "the node would reject these documents; check that they are those of its cluster", Diagnostics: invalid.Diagnostics}
+		const rejection = "the node would reject these documents; check that they are those of its cluster"
+		return report{Code: code, Error: rejection, Diagnostics: invalid.Diagnostics}
 	}
 
 	if strings.Contains(message, fs.ErrPermission.Error()) && os.Geteuid() != 0 { // a plan passes on only the text of that error
