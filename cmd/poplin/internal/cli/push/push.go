@@ -70,7 +70,7 @@ type pusher struct {
 	logins   chan struct{} // see pace
 
 	shown       map[string]bool // the consequences and notes that the user has seen
-	isEncrypted bool            // the cluster's gossip is
+	isEncrypted bool            // the cluster's gossip needs a key
 	gossipKey   []byte
 }
 
@@ -112,10 +112,14 @@ func NewCommand() *cobra.Command {
 }
 
 func (p *pusher) run(c *cobra.Command, args []string) error {
-	// The copy must not outlast a terminal that is closed.
-	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGHUP)
-	defer stop()
-	c.SetContext(ctx)
+	// The copy must not outlast a terminal that is closed. Under nohup, the push goes on.
+	if !signal.Ignored(syscall.SIGHUP) {
+		untilHangup, stop := signal.NotifyContext(c.Context(), syscall.SIGHUP)
+		defer stop()
+		c.SetContext(untilHangup)
+	}
+
+	ctx := c.Context()
 	p.command = c
 
 	if info, err := os.Stat(args[0]); err != nil || !info.IsDir() {

@@ -159,6 +159,6 @@ func (p *pusher) writeChange(out io.Writer, n *node) {
 		display.Printf(out, "%s: the gossip key goes to %s\n", n.name(), n.destination)
 	}
 	if aside := n.change.MoveAside; len(aside) > 0 {
-		display.Printf(out, "%s: to move aside, as other documents or as in the way: %s\n", n.name(), fewOf(aside))
+		display.Printf(out, "%s: these files of the host will be moved aside: %s\n", n.name(), fewOf(aside))
 	}
 }
