@@ -68,7 +68,8 @@ func (c *conversion) expectedClients(at syntax.Pointer, texts []string) []schema
 // check puts the Expectations into the Config.
 func (expectationConverter) check(r *reporter, config *schema.Config, docs []*document) {
 	if len(docs) > maxExpectations {
-		r.refuse(docs[maxExpectations], "/kind", "the tree has %d Expectations; the limit is %d", len(docs), maxExpectations)
+		r.refuse(docs[maxExpectations], "/kind", "the tree has %d Expectations; the limit is %d, so combine those of one server",
+			len(docs), maxExpectations)
 	}
 
 	expectations := lists.Map(docs, func(doc *document) *schema.Expectation { return doc.standalone.(expectationDraft).expectation })

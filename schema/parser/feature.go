@@ -89,6 +89,7 @@ func (p *Parser) setFeatures(on features) {
 	var again []*parsedFile
 	for i, f := range p.parsed {
 		if f.dependsOnMode {
+			p.meter.remove(f)
 			reads := f.reads
 			reads.features = on &^ reads.barred
 			p.parsed[i] = &parsedFile{path: f.path, content: f.content, reads: reads}

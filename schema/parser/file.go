@@ -35,6 +35,8 @@ type parsedFile struct {
 
 	reads         kindFilter
 	dependsOnMode bool // the result may differ with other reads.features
+
+	size size // its share of Parser.meter
 }
 
 // ignoredKeys returns what has no effect, each as often as the file has it.
@@ -108,13 +110,18 @@ func (f *parsedFile) read() ([]*syntax.Node, []foreignDocument, []syntax.Error) 
 // fileParser parses one file.
 type fileParser struct {
 	*Parser
-	file *parsedFile
+	file    *parsedFile
+	counted size // of the documents so far
 }
 
 // parseFile fills in the documents and diagnostics of a file. Several files may
 // be parsed at a time.
 func (p *Parser) parseFile(file *parsedFile) {
-	f := fileParser{p, file}
+	if p.meter.isExceeded() {
+		return
+	}
+
+	f := fileParser{Parser: p, file: file}
 	defer func() {
 		if value := recover(); value != nil {
 			file.documents = nil
@@ -128,6 +135,9 @@ func (p *Parser) parseFile(file *parsedFile) {
 		return
 	}
 	documents, foreign, errs := file.read()
+	for _, n := range documents {
+		f.count(repeatedValueCount, int(n.Repeated))
+	}
 	for _, d := range foreign {
 		f.addForeign(d)
 		f.flagAppendedText(d)
@@ -151,6 +161,10 @@ func (f *fileParser) add(s schema.Severity, l diagnose.Location, message string)
 
 // parse parses one document, or the items of a List.
 func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
+	if !f.count(documentCount, 1) {
+		return
+	}
+
 	k, ok := f.kind(n)
 	if !ok {
 		return
@@ -294,6 +308,7 @@ func (f *fileParser) ignore(key ignoredKey, place func() diagnose.Location) {
 func (f *fileParser) convert(doc *document, n *syntax.Node) {
 	c := &conversion{root: n, meta: doc.meta}
 	doc.kind.converter.convert(c, doc)
+	f.countConverted(doc)
 	f.addFindings(doc, n, c.Findings)
 	doc.invalid = len(c.Errors) > 0
 }

@@ -43,6 +43,10 @@ func (f *fileParser) parseIngress(doc *document, n *syntax.Node, violations []co
 		return
 	}
 
+	if !f.countRoutes(n) {
+		return
+	}
+
 	doc.ingress = ingress.Read(n, doc.meta, violations)
 	doc.meta.Name = doc.ingress.Name()
 }

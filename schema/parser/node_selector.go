@@ -24,15 +24,19 @@ func (c *podChecker) selectNodes(d *changes, nodes roster) {
 			byLabel[l] = append(byLabel[l], node)
 		}
 	}
-	before, matches := c.selected, 0
-	c.selected = map[*document]bool{}
+
+	matches := 0
 	for _, doc := range c.selecting {
-		candidates := byLabel.candidates("", doc.nodeSelector)
-		if matches += len(candidates); matches > maxSelected {
-			c.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Pods match more than %d nodes", maxSelected)
+		if matches += len(byLabel.candidates("", doc.nodeSelector)); matches > maxSelected {
+			c.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Pods match more than %d nodes; select fewer", maxSelected)
 			return
 		}
-		doc.selectNodes(candidates)
+	}
+
+	before := c.selected
+	c.selected = map[*document]bool{}
+	for _, doc := range c.selecting {
+		doc.selectNodes(byLabel.candidates("", doc.nodeSelector))
 		for node, pod := range doc.podsByNode {
 			if name := pod.meta.Name; !schema.IsDNSName(name.Name) || len(name.String()) > maxNamespaceFile {
 				c.refuse(doc, "/metadata/name", "the name of the pod on %s is too long: %s", node, name.Name)

@@ -40,6 +40,9 @@ type Parser struct {
 	skipped   []string      // kinds that count as foreign, see ParseSaved
 	counts    schema.Counts
 	features  features // the files are parsed with the documents of these
+
+	meter       meter // the size of parsed
+	wasTooLarge bool  // the last tree exceeded one of treeLimits
 }
 
 // New returns a parser without a last tree.
@@ -88,10 +91,20 @@ func (p *Parser) rejectOnPanic(diagnostics *schema.Diagnostics) {
 }
 
 func (p *Parser) check(files []schema.File) *checker {
+	hadFeatures := p.features != 0
+	p.wasTooLarge = false
+
 	changed := p.parseFiles(files)
 	c := p.checker
-	if c == nil || p.changesFeatures(changed) || !c.update(p.parsed, changed) {
+	if c == nil || p.meter.isExceeded() || p.changesFeatures(changed) || !c.update(p.parsed, changed) {
 		c = p.checkAll()
+	}
+
+	if p.meter.isExceeded() {
+		if c = p.refuseSize(); hadFeatures {
+			return p.check(files) // this tree may turn off the feature whose documents were counted
+		}
+		return c
 	}
 
 	p.checker = nil
@@ -105,9 +118,12 @@ func (p *Parser) check(files []schema.File) *checker {
 	return c
 }
 
-// checkAll checks the parsed files with a new checker.
+// checkAll checks the parsed files with a new checker. It returns nil if they exceed one of treeLimits.
 func (p *Parser) checkAll() *checker {
-	p.followFeatures()
+	if p.followFeatures(); p.meter.isExceeded() {
+		return nil
+	}
+
 	c := &checker{reporter: &reporter{}}
 	c.check(p.parsed)
 
@@ -116,7 +132,7 @@ func (p *Parser) checkAll() *checker {
 
 // parseAgain returns a parser that has parsed the same files with other filters.
 func (p *Parser) parseAgain(filter func(*parsedFile) kindFilter) *Parser {
-	other := &Parser{validator: p.validator}
+	other := &Parser{validator: p.validator, meter: meter{isOff: true}}
 	for _, f := range p.parsed {
 		other.parsed = append(other.parsed, &parsedFile{path: f.path, content: f.content, reads: filter(f)})
 	}
@@ -154,12 +170,14 @@ func (p *Parser) parseFiles(files []schema.File) change[*parsedFile] {
 	changed.removed = append(changed.removed, p.parsed[old:oldEnd]...)
 	p.files = slices.Replace(p.files, first, oldEnd, files[first:end]...)
 	p.parsed = slices.Replace(p.parsed, first, oldEnd, parsed...)
+	p.meter.remove(changed.removed...)
 	p.parseAll(changed.added)
 	return changed
 }
 
 // parseAll parses files in parallel.
 func (p *Parser) parseAll(files []*parsedFile) {
+	p.meter.estimate(files)
 	if len(files) == 1 { // the usual change is not worth a goroutine
 		p.parseFile(files[0])
 		return

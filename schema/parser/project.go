@@ -141,7 +141,7 @@ func (projectConverter) check(r *reporter, config *schema.Config, docs []*docume
 		projects = append(projects, p)
 
 		if len(owners)+len(p.Nodes) > maxSelected {
-			r.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Projects match more than %d nodes", maxSelected)
+			r.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Projects match more than %d nodes; select fewer", maxSelected)
 			return
 		}
 

@@ -9,10 +9,15 @@ import (
 
 // ParseSaved is Parse for a tree that a node has accepted. An earlier release may have ignored kinds that are
 // read now. If these make the tree invalid, they stay ignored, and their errors are in Config.Unapplied.
+// So is the error about a tree beyond treeLimits, which release 0.5.0 lacked.
 func (p *Parser) ParseSaved(files []schema.File) (*schema.Config, schema.Diagnostics) {
 	config, diagnostics := p.Parse(files)
 	if config != nil {
 		return config, diagnostics
+	}
+
+	if p.wasTooLarge {
+		return parseLarge(files, diagnostics[0])
 	}
 
 	for _, skipped := range skippableKinds() {
@@ -21,6 +26,19 @@ func (p *Parser) ParseSaved(files []schema.File) (*schema.Config, schema.Diagnos
 		}
 	}
 	return nil, diagnostics
+}
+
+// parseLarge is ParseSaved without limits. excess is the error of the tree with them.
+func parseLarge(files []schema.File, excess schema.Diagnostic) (*schema.Config, schema.Diagnostics) {
+	earlier := New()
+	earlier.meter.isOff = true
+
+	config, diagnostics := earlier.ParseSaved(files)
+	if config != nil {
+		excess.Message += "; until this is corrected, new revisions are rejected"
+		config.Unapplied = append(config.Unapplied, excess.WithoutSeverity())
+	}
+	return config, diagnostics
 }
 
 // skippableKinds returns each kind that earlier releases ignored alone, and then all of them. So an invalid Expectation
@@ -41,6 +59,7 @@ func skippableKinds() [][]string {
 func parseWithout(skipped []string, files []schema.File, diagnostics schema.Diagnostics) (*schema.Config, schema.Diagnostics) {
 	earlier := New()
 	earlier.skipped = skipped
+	earlier.meter.isOff = true
 
 	config, warnings := earlier.Parse(files)
 	if config == nil {

@@ -58,7 +58,8 @@ func (c *serviceChecker) countEntries(doc *document, endpoints int) {
 func (c *serviceChecker) entriesRule() {
 	if c.entries > maxEntries {
 		largest := slices.MaxFunc(c.services, func(a, b *document) int { return cmp.Compare(a.entries, b.entries) })
-		c.refuse(largest, "/spec/ports", "the services have more than %d endpoints, counted on each port and address and by weight; this one has %d", maxEntries, largest.entries)
+		c.refuse(largest, "/spec/ports", "the services have more than %d endpoints, counted on each port and address and by weight; "+
+			"this one has %d, so give it fewer of these, or lower weights", maxEntries, largest.entries)
 	}
 }
 

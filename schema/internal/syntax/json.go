@@ -18,7 +18,7 @@ func ReadJSON(content []byte) (documents []*Node, errs []Error) {
 	}
 	syntax := json.NewDecoder(bytes.NewReader(content))
 	r := jsonReader{
-		content: content, tokens: json.NewDecoder(bytes.NewReader(content)), Position: Position{Line: 1, Column: 1}, budget: maxNodes,
+		content: content, tokens: json.NewDecoder(bytes.NewReader(content)), Position: Position{Line: 1, Column: 1},
 	}
 	r.tokens.UseNumber()
 	for !r.stopped {
@@ -55,7 +55,6 @@ type jsonReader struct {
 	tokens   *json.Decoder
 	Position // of the offset at
 	at       int
-	budget   int
 	stopped  bool // a limit is exceeded: the rest of the file is ignored
 	errs     []Error
 }
@@ -103,11 +102,7 @@ func (r *jsonReader) token() (json.Token, *Node) {
 
 func (r *jsonReader) value(depth int) *Node {
 	token, n := r.token()
-	r.budget--
-	switch {
-	case r.budget < 0:
-		r.stop(n, "more than %d values", maxNodes)
-	case depth > maxDepth:
+	if depth > maxDepth {
 		r.stop(n, "nested deeper than %d levels", maxDepth)
 	}
 	switch v := token.(type) {

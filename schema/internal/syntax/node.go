@@ -35,6 +35,8 @@ type Node struct {
 	Damaged bool
 	// Doubtful nodes are placeholders until Prune removes them.
 	Doubtful bool
+	// Repeated is how many values of a document come from aliases. Only its root has it.
+	Repeated int32
 	Text     string // of a scalar: the value of a string, else the source text
 	Line     int    // from 1
 	Column   int    // from 1, in characters

@@ -19,7 +19,7 @@ import (
 const (
 	// MaxFileSize is the size above which a file is refused, in bytes.
 	MaxFileSize = 1 << 20
-	maxNodes    = 100_000         // after aliases are followed
+	maxRepeated = 100_000         // values that aliases add
 	maxValues   = 2 * MaxFileSize // bytes of scalars, after aliases are followed
 	maxDepth    = 64
 )
@@ -48,7 +48,7 @@ func errorAt(at Position, message string) Error {
 // ones. It reports everything it refuses; documents are those before the first
 // error that the parser cannot go beyond.
 func ReadYAML(content []byte) (documents []*Node, errs []Error) {
-	r := yamlReader{budget: maxNodes, bytes: maxValues}
+	r := yamlReader{bytes: maxValues}
 	content = bytes.ToValidUTF8(content, []byte(otherEncoding))
 	if err := checkText(content); err != nil {
 		return nil, []Error{*err}
@@ -73,10 +73,11 @@ func ReadYAML(content []byte) (documents []*Node, errs []Error) {
 		if document.Kind != yaml.DocumentNode || len(document.Content) == 0 {
 			continue
 		}
-		before := len(r.errs)
+		before, repeated := len(r.errs), r.repeated
 		n := r.convert(document.Content[0], 1)
 		if n != nil && n.Kind != Null {
 			n.Damaged = slices.ContainsFunc(r.errs[before:], func(e Error) bool { return e.About == nil })
+			n.Repeated = int32(r.repeated - repeated)
 			documents = append(documents, n)
 		}
 		if r.stopped {
@@ -100,7 +101,7 @@ func AcceptVersion12(content []byte) []byte {
 // checkText refuses binary and large files.
 func checkText(content []byte) *Error {
 	if len(content) > MaxFileSize {
-		return &Error{Message: fmt.Sprintf("the file has %d bytes; at most %d (1 MiB) are read", len(content), MaxFileSize)}
+		return &Error{Message: fmt.Sprintf("the file has %d bytes; at most %d (1 MiB) are read, so split it", len(content), MaxFileSize)}
 	}
 	line, column := 1, 1
 	for i := 0; i < len(content); {
@@ -174,10 +175,11 @@ func lastText(content []byte) Position {
 
 // yamlReader converts the nodes of the YAML library and collects errors.
 type yamlReader struct {
-	budget  int
-	bytes   int
-	stopped bool // a limit is exceeded: the rest of the file is ignored
-	errs    []Error
+	aliases  int  // those that lead to the current node
+	repeated int  // the values that aliases have added
+	bytes    int  // of scalars that may still follow
+	stopped  bool // a limit is exceeded: the rest of the file is ignored
+	errs     []Error
 }
 
 func (r *yamlReader) refuse(n *yaml.Node, format string, args ...any) {
@@ -209,23 +211,25 @@ func (r *yamlReader) convert(n *yaml.Node, depth int) *Node {
 	if r.stopped {
 		return nil
 	}
-	r.budget--
+	if r.aliases > 0 {
+		r.repeated++
+	}
 	r.bytes -= len(n.Value)
 	switch {
 	case depth > maxDepth:
 		r.stop(n, "nested deeper than %d levels", maxDepth)
 		return nil
-	case r.budget < 0:
-		r.stop(n, "more than %d values, aliases followed", maxNodes)
+	case r.repeated > maxRepeated:
+		r.stop(n, "aliases repeat more than %d values; write the values out, or split the file", maxRepeated)
 		return nil
 	case r.bytes < 0:
-		r.stop(n, "more than %d bytes of text, aliases followed", maxValues)
+		r.stop(n, "more than %d bytes of text, aliases followed; split the file", maxValues)
 		return nil
 	}
 	out := &Node{Line: n.Line, Column: n.Column, width: 1}
 	switch n.Kind {
 	case yaml.AliasNode:
-		return r.convert(n.Alias, depth+1)
+		return r.convertAlias(n, depth+1)
 	case yaml.SequenceNode:
 		out.Kind = Sequence
 		for _, item := range n.Content {
@@ -245,6 +249,15 @@ func (r *yamlReader) convert(n *yaml.Node, depth int) *Node {
 	return out
 }
 
+// convertAlias converts the node that an alias names, and counts its values as repeated.
+func (r *yamlReader) convertAlias(n *yaml.Node, depth int) *Node {
+	r.aliases++
+	out := r.convert(n.Alias, depth)
+	r.aliases--
+
+	return out
+}
+
 func (r *yamlReader) convertMapping(n *yaml.Node, out *Node, depth int) {
 	seen := make(map[string]int, len(n.Content)/2) // indices in out
 	var merged []int                               // indices of merge keys
@@ -258,7 +271,7 @@ func (r *yamlReader) convertMapping(n *yaml.Node, out *Node, depth int) {
 			merged = append(merged, i)
 			continue
 		}
-		k := r.convert(key, depth+1)
+		k := r.convert(n.Content[i], depth+1)
 		v := r.convertField(k, n.Content[i+1], depth+1)
 		if k == nil || v == nil {
 			continue
