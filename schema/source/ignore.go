@@ -101,7 +101,7 @@ func (w *walker) parseIgnoreFile(content []byte) error {
 		}
 
 		if len(w.ignored) == maxPatterns {
-			return fmt.Errorf("line %d: more than %d patterns", i+1, maxPatterns)
+			return fmt.Errorf("line %d: more than %d patterns; combine them with wildcards", i+1, maxPatterns)
 		}
 		w.ignored = append(w.ignored, p)
 	}

@@ -142,7 +142,8 @@ func (s *scan) concerns(path string) bool {
 // add records an entry of the tree.
 func (s *scan) add(e entry) error {
 	if len(s.entries) >= maxEntries {
-		return fmt.Errorf("%w: %s: more than %d files and folders", ErrRefused, e.path, maxEntries)
+		return fmt.Errorf("%w: %s: more than %d files and folders; list those that Poplin does not need in %s",
+			ErrRefused, e.path, maxEntries, ignoreFile)
 	}
 	s.entries = append(s.entries, e)
 	if e.stamp.ctime > s.newest.stamp.ctime {

@@ -22,6 +22,7 @@ type walker struct {
 	ignored []ignorePattern
 	bytes   int64
 	open    []id // IDs of the folders from the root to the current one
+	repeats repeats
 
 	searched int64 // bytes of misnamed files
 }
@@ -34,11 +35,13 @@ func walk(s *scan) error {
 	}
 	defer root.Close()
 	s.rootID = st.id
-	w := &walker{root: root, scan: s}
+	w := &walker{root: root, scan: s, repeats: repeats{sizes: map[id]int{}}}
 	if err := w.readIgnoreFile(); err != nil {
 		return err
 	}
-	err = w.folder(".", s.belowTop("."))
+	if err = w.folder(".", s.belowTop(".")); err == nil {
+		err = w.visitRepeats()
+	}
 	slices.SortFunc(s.files, func(a, b document) int { return strings.Compare(a.path, b.path) })
 	return cmp.Or(err, checkDistinct(s.files))
 }
@@ -59,13 +62,23 @@ func (w *walker) folder(name, real string) error {
 	if slices.Contains(w.open, st.id) {
 		return refuseEntry(name, "symbolic link to a folder above it")
 	}
+	if size, isRepeated := w.repeats.sizes[st.id]; isRepeated {
+		return w.postpone(repeat{name, real, slices.Clone(w.open)}, size)
+	}
+
+	before := w.size()
 	w.open = append(w.open, st.id)
 	defer func() { w.open = w.open[:len(w.open)-1] }()
 	if err := w.scan.add(entry{path: name, stamp: st}); err != nil {
 		return err
 	}
 	w.scan.folders[path.Join(w.scan.top, real)] = folder{st.id, true}
-	return w.list(dir, name, real)
+
+	err = w.list(dir, name, real)
+	if w.repeats.sizes != nil {
+		w.repeats.sizes[st.id] = w.size() - before
+	}
+	return err
 }
 
 // list records the entries of an open folder.
@@ -88,6 +101,7 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 			if base == ignoreFile && name != "." {
 				w.scan.warn(inTree, 0, "this file has no effect; move its patterns to the %s in the root of the tree", ignoreFile)
 			}
+			w.repeats.others++
 			if st, err := stampAt(f, base); err == nil {
 				w.scan.noteSkipped(inRoot, st.isDir())
 			}
@@ -98,6 +112,7 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 			return walkError(inTree, err)
 		}
 		if w.ignores(inTree, st.isDir()) {
+			w.repeats.others++
 			w.scan.noteSkipped(inRoot, st.isDir())
 			continue
 		}
@@ -132,13 +147,15 @@ func (w *walker) inode(name, real string, st stamp) error {
 	case !st.isFile():
 		return refuseEntry(name, kindOf(st.mode))
 	case !isDocument(name):
+		w.repeats.others++
 		w.skipFile(document{path: name, real: real, stamp: st})
 		return nil
 	case st.size > MaxFile:
 		return fmt.Errorf("%w: %s: %d bytes, the limit is %d; to leave the file out, list it in %s", ErrRefused, name, st.size, MaxFile, ignoreFile)
 	}
 	if w.bytes += st.size; w.bytes > MaxTree {
-		return fmt.Errorf("%w: %s: the files together have more than %d bytes", ErrRefused, name, MaxTree)
+		return fmt.Errorf("%w: %s: the files together have more than %d bytes; list those that Poplin does not need in %s",
+			ErrRefused, name, MaxTree, ignoreFile)
 	}
 	w.scan.files = append(w.scan.files, document{path: escapeInvalid(name), real: real, stamp: st})
 	return w.scan.add(entry{path: name, stamp: st})
