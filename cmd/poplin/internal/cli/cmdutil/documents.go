@@ -97,9 +97,26 @@ func ReadStdin(in io.Reader) (source.Tree, error) {
 	return tree, nil
 }
 
-// ReadText reads a file that a person may have saved, see text.Decode.
+// maxText is the size above which ReadText refuses a file. The largest one is the state of a node, which has all documents.
+const maxText = 256 << 20
+
+// ReadText reads a file that a person may have saved, see text.Decode. It may be a pipe.
 func ReadText(path string) ([]byte, error) {
-	content, err := os.ReadFile(path)
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+
+	tooLarge := fmt.Errorf("%s has more than %d MiB, which is the limit; check that it is the right file", path, maxText>>20)
+	if info, err := f.Stat(); err == nil && info.Size() > maxText {
+		return nil, tooLarge
+	}
+
+	content, err := io.ReadAll(io.LimitReader(f, maxText+1))
+	if len(content) > maxText {
+		return nil, tooLarge
+	}
 	return text.Decode(content), err
 }
 
