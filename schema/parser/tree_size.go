@@ -36,7 +36,7 @@ type treeLimit struct {
 // docs/reference/directory.md lists them.
 var treeLimits = [quantities]treeLimit{
 	documentCount: {300_000, "documents", "remove some, or list the files that Poplin does not need in .poplinignore"},
-	serviceCount:  {50_000, "Services", "remove some, or split the cluster"},
+	serviceCount:  {65_000, "Services", "remove some, or split the cluster"},
 	servicePortCount: {150_000, "ports of Services, counted again on each external IP and load-balancer address",
 		"remove ports or addresses"},
 	routeCount: {20_000, "paths in Ingresses", "combine them with prefixes and wildcard hosts"},

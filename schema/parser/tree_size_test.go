@@ -72,8 +72,8 @@ func TestTreeLimits(t *testing.T) {
 		tree func(times int) []schema.File
 	}{
 		{"300000 documents", func(n int) []schema.File { return treeOf(withIngress, 301*n, pods) }},
-		{"50000 Services", func(n int) []schema.File { return treeOf(withIngress, 51*n, services) }},
-		{"50000 Services", func(n int) []schema.File { return treeOf(withIngress, 51*n, inJSON) }},
+		{"65000 Services", func(n int) []schema.File { return treeOf(withIngress, 66*n, services) }},
+		{"65000 Services", func(n int) []schema.File { return treeOf(withIngress, 66*n, inJSON) }},
 		{"150000 ports", func(n int) []schema.File { return treeOf(withExternalIPs, 1, wideService(600*n)) }},
 		{"200000 combinations", func(n int) []schema.File { return treeOf(wideFirewall(801*n), 0, "") }},
 		{"20000 paths", func(n int) []schema.File { return treeOf(withIngress, 21*n, ingressWithPaths(1000, "")) }},
