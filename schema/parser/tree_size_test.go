@@ -188,3 +188,11 @@ func TestSelectedNodesAreCountedFirst(t *testing.T) {
 		t.Errorf("%d MiB for %v", spent, diagnostics)
 	}
 }
+
+// TestFindingsOfADocumentAreLimited checks a long list in which each item is wrong.
+func TestFindingsOfADocumentAreLimited(t *testing.T) {
+	text := "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {ports: [" + strings.Repeat("x,", 25_000) + "]}\n"
+
+	_, diagnostics := newParser(t).Parse(one(text))
+	same(t, 20_001, diagnostics.Errors())
+}

@@ -135,8 +135,7 @@ func (v *Validator) Check(kind string, document *syntax.Node) ([]Finding, []Harm
 	return findings, walk.harmless
 }
 
-// validate returns everything that the schema of the kind refuses, in any
-// order.
+// validate returns what the schema of the kind refuses, in any order.
 func (v *Validator) validate(kind string, document *syntax.Node) []Finding {
 	err := v.kinds()[kind].Validate(document.JSON())
 	if err == nil {
@@ -148,8 +147,14 @@ func (v *Validator) validate(kind string, document *syntax.Node) []Finding {
 	}
 	var findings []Finding
 	v.collect(document, invalid, &findings)
+	if len(findings) >= maxFindings {
+		findings = append(findings, Finding{Message: "the document has too many errors to count; correct the first ones"})
+	}
 	return findings
 }
+
+// maxFindings ends the search for more. Each takes a kilobyte until it is printed, and a file can have half a million.
+const maxFindings = 20_000
 
 // collect collects the leaves of a tree of errors. For anyOf the schema has one
 // message for all branches.
@@ -159,7 +164,9 @@ func (v *Validator) collect(document *syntax.Node, e *jsonschema.ValidationError
 	keyword := fragment[strings.LastIndexByte(fragment, '/')+1:]
 	if len(e.Causes) > 0 && keyword != "anyOf" {
 		for _, cause := range e.Causes {
-			v.collect(document, cause, out)
+			if len(*out) < maxFindings {
+				v.collect(document, cause, out)
+			}
 		}
 		return
 	}
