@@ -49,6 +49,12 @@ func (p Pool[T]) ChooseFree(name string, taken func(T) bool) (value T, ok bool) 
 	return value, false
 }
 
+// First returns the first value of the pool, which must not be empty.
+func (p Pool[T]) First() T { return p.at(0) }
+
+// IsSmall reports whether ChooseFree tries all values before it fails. It then fails for every name.
+func (p Pool[T]) IsSmall() bool { return p.size+p.overflow <= maxAttempts }
+
 func (p Pool[T]) index(name string) uint64 {
 	sum := sha256.Sum256([]byte(p.purpose + " " + name))
 	return binary.BigEndian.Uint64(sum[:8]) % p.size

@@ -18,7 +18,8 @@ import (
 type choice struct {
 	preferred frontend
 	// next returns the first frontend that is not taken, starting at preferred.
-	next func(taken func(frontend) bool) (frontend, bool)
+	// full has the first frontend of each pool in which it has found none, so that no pool is searched in vain twice.
+	next func(taken func(frontend) bool, full map[frontend]bool) (frontend, bool)
 }
 
 // numbers has the automatic numbers of a service that are not the preferred
@@ -32,8 +33,16 @@ func (s *serviceCompleter) automatic[T any](pool allocator.Pool[T], name string,
 	if !moved {
 		f = preferred
 	}
-	s.choices = append(s.choices, choice{preferred, func(taken func(frontend) bool) (frontend, bool) {
+	s.choices = append(s.choices, choice{preferred, func(taken func(frontend) bool, full map[frontend]bool) (frontend, bool) {
+		first := frontendOf(pool.First())
+		if full[first] {
+			return frontend{}, false
+		}
+
 		v, ok := pool.ChooseFree(name, func(v T) bool { return taken(frontendOf(v)) })
+		if !ok && pool.IsSmall() {
+			full[first] = true
+		}
 		return frontendOf(v), ok
 	}})
 	return claim{frontend: f, automatic: true}, f != frontend{}
@@ -92,8 +101,9 @@ func (c *frontendChecker) chooseNumbers() map[*document]numbers {
 	})
 	out, given := map[*document]numbers{}, map[frontend]bool{}
 	taken := func(f frontend) bool { return given[f] || c.reserved[f] != "" || len(c.servicesByFrontend[f]) > 0 }
+	full := map[frontend]bool{}
 	for _, d := range list {
-		f, ok := d.doc.completed.choices[d.index].next(taken)
+		f, ok := d.doc.completed.choices[d.index].next(taken, full)
 		if !ok {
 			f = frontend{}
 		}
