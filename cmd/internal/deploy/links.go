@@ -121,11 +121,38 @@ type copier struct {
 	keeps   func(link, target string) bool // reports whether a link stays a link
 	tooMany error                          // for more than maxFiles
 	origins map[string]string
+	counts  map[string]int // the results of count, by resolved path
 }
 
 func (c copier) copy(dir string) (map[string]string, error) {
 	c.origins = map[string]string{}
+	c.counts = map[string]int{}
 	return c.origins, c.collect(".", []string{dir})
+}
+
+// count returns how many files a link stands for, up to a little over maxFiles. It lists each folder once, however many links
+// repeat it. It ignores loops and errors, which collect reports.
+func (c copier) count(link string) int {
+	root, err := Resolve(c.tree, link)
+	if count, isKnown := c.counts[root]; isKnown || err != nil {
+		return count
+	}
+
+	c.counts[root] = 0
+	names, _ := c.tree.Names(root)
+
+	count := 0
+	for _, name := range names {
+		relative, _ := filepath.Rel(root, name)
+		if target, _ := c.tree.Target(name); target == "" || c.keeps(relative, target) {
+			count++
+		} else {
+			count += max(1, c.count(name))
+		}
+	}
+
+	c.counts[root] = min(count, maxFiles+1)
+	return c.counts[root]
 }
 
 // collect adds the files at the last path of via to origins, with names below as. The other paths have led there.
@@ -158,6 +185,8 @@ func (c copier) collect(as string, via []string) error {
 			return loopError(name)
 		case len(via) > maxLinks:
 			return Error{What: fmt.Sprintf("the symbolic link %s is reached through %d other links", name, maxLinks), Remedy: "nest fewer links"}
+		case len(c.origins)+c.count(name) > maxFiles:
+			return c.tooMany
 		default:
 			if err := c.collect(path.Join(as, relative), append(via, name)); err != nil {
 				return err
