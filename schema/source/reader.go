@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -43,17 +45,18 @@ func newReader() *reader { return &reader{cache: make(map[string]cached)} }
 
 // snapshot scans the directory and reads its files.
 func (r *reader) snapshot(root string) (Tree, *scan, error) {
-	before := scanWith(root, r.checkLink)
+	scanRoot := func() *scan { return scanWith(root, r.checkLink, nil) }
+	before := scanRoot()
 	if before.err != nil {
 		return Tree{Warnings: before.warnings, Unsafe: before.unsafe}, before, before.err
 	}
-	tree, err := r.read(root, before)
+	tree, err := r.read(root, before, scanRoot)
 	return tree, before, err
 }
 
-// read reads the files of a scan. It returns ErrUnstable if the directory has
-// changed since the scan.
-func (r *reader) read(root string, s *scan) (Tree, error) {
+// read reads the files of a scan. It returns ErrUnstable if scanAgain, which it calls
+// afterwards, shows that the directory has changed.
+func (r *reader) read(root string, s *scan, scanAgain func() *scan) (Tree, error) {
 	dir, st, err := s.openRoot()
 	if err != nil {
 		return Tree{}, walkError(".", err)
@@ -62,7 +65,6 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 	if st.id != s.rootID {
 		return Tree{}, fmt.Errorf("%w: %s was replaced while it was read", ErrUnstable, root)
 	}
-	next := make(map[string]cached, len(s.files))
 	tree := Tree{Root: root, Resolved: s.resolved, Files: make([]schema.File, 0, len(s.files))}
 	digest := newDigester()
 	for _, d := range s.files {
@@ -71,13 +73,13 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 			if c, err = r.file(dir, d); err != nil {
 				return Tree{}, err
 			}
+			r.cache[d.path] = c
 		}
-		next[d.path] = c
 		tree.Files = append(tree.Files, c.file)
 		digest.add(d.path, c.sum)
 	}
-	r.cache = next
-	if after := scanWith(root, r.checkLink); !after.same(s) {
+	r.keepOnly(s.files)
+	if !scanAgain().same(s) {
 		return Tree{}, fmt.Errorf("%w: %s changed while it was read", ErrUnstable, root)
 	}
 	tree.Digest = digest.String()
@@ -90,6 +92,18 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 		tree.Branch = s.git.branch
 	}
 	return tree, nil
+}
+
+// keepOnly removes other files from the cache, which has all of these. They are sorted by path.
+func (r *reader) keepOnly(files []document) {
+	if len(r.cache) == len(files) {
+		return
+	}
+
+	maps.DeleteFunc(r.cache, func(path string, _ cached) bool {
+		_, found := slices.BinarySearchFunc(files, path, func(d document, path string) int { return cmp.Compare(d.path, path) })
+		return !found
+	})
 }
 
 // file reads one document. The document may have been replaced since the scan: a

@@ -34,6 +34,7 @@ type scan struct {
 	err      error  // ErrMissing, ErrEmpty, ErrUnstable, ErrRefused
 
 	checkLink LinkCheck // nil except for ReadInClone
+	listings  listings  // nil except for a Watcher
 	shared    []string  // see Tree
 	dangling  []string  // see Tree
 
@@ -63,11 +64,11 @@ type folder struct {
 
 // scanRoot resolves the root and walks it. Errors are in the err field of the
 // result. It has the folders to watch even then.
-func scanRoot(root string) *scan { return scanWith(root, nil) }
+func scanRoot(root string) *scan { return scanWith(root, nil, nil) }
 
-// scanWith is scanRoot, or its counterpart for ReadInClone if checkLink is not nil.
-func scanWith(root string, checkLink LinkCheck) *scan {
-	s := &scan{checkLink: checkLink, folders: make(map[string]folder), names: make(map[string]bool)}
+// scanWith is scanRoot, or its counterpart for ReadInClone if checkLink is not nil. It uses and fills known.
+func scanWith(root string, checkLink LinkCheck, known listings) *scan {
+	s := &scan{checkLink: checkLink, listings: known, folders: make(map[string]folder), names: make(map[string]bool)}
 	abs, err := filepath.Abs(root)
 	if err != nil {
 		s.err = fmt.Errorf("%w: %s: %w", ErrMissing, root, err)
@@ -205,11 +206,11 @@ func stampOf(info fs.FileInfo) stamp {
 	return stamp{id{uint64(st.Dev), st.Ino}, uint32(st.Mode), st.Size, changeTime(st)}
 }
 
-// stampAt returns the stamp of a name in an open folder. It does not follow links.
-func stampAt(folder *os.File, name string) (stamp, error) {
+// stampAt returns the stamp of a name in an open folder, and its number of hard links. It does not follow symbolic links.
+func stampAt(folder *os.File, name string) (stamp, int, error) {
 	var st unix.Stat_t
 	err := unix.Fstatat(int(folder.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
-	return stamp{id{uint64(st.Dev), st.Ino}, uint32(st.Mode), st.Size, time.Unix(st.Ctim.Unix()).UnixNano()}, err
+	return stamp{id{uint64(st.Dev), st.Ino}, uint32(st.Mode), st.Size, time.Unix(st.Ctim.Unix()).UnixNano()}, int(st.Nlink), err
 }
 
 func (s stamp) isDir() bool  { return s.mode&unix.S_IFMT == unix.S_IFDIR }

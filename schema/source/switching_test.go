@@ -109,7 +109,7 @@ func readBusily(t *testing.T, root string) <-chan Tree {
 			if d.decide(s, time.Now(), false).kind != readFiles {
 				continue
 			}
-			if tree, err := r.read(root, s); err == nil {
+			if tree, err := r.read(root, s, func() *scan { return scanRoot(root) }); err == nil {
 				d.accepted = s
 				trees <- tree
 			}

@@ -74,7 +74,7 @@ func (w *walker) folder(name, real string) error {
 	}
 	w.scan.folders[path.Join(w.scan.top, real)] = folder{st.id, true}
 
-	err = w.list(dir, name, real)
+	err = w.list(dir, w.scan.listings.of(st), name, real)
 	if w.repeats.sizes != nil {
 		w.repeats.sizes[st.id] = w.size() - before
 	}
@@ -82,17 +82,16 @@ func (w *walker) folder(name, real string) error {
 }
 
 // list records the entries of an open folder.
-func (w *walker) list(dir *os.Root, name, real string) error {
+func (w *walker) list(dir *os.Root, known *listing, name, real string) error {
 	f, err := dir.Open(".")
 	if err != nil {
 		return walkError(name, err)
 	}
 	defer f.Close()
-	names, err := f.Readdirnames(-1)
+	names, err := known.list(f)
 	if err != nil {
 		return walkError(name, err)
 	}
-	slices.Sort(names)
 	w.scan.entries = slices.Grow(w.scan.entries, min(len(names), maxEntries))
 	w.scan.files = slices.Grow(w.scan.files, min(len(names), maxEntries))
 	for _, base := range names {
@@ -102,12 +101,12 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 				w.scan.warn(inTree, 0, "this file has no effect; move its patterns to the %s in the root of the tree", ignoreFile)
 			}
 			w.repeats.others++
-			if st, err := stampAt(f, base); err == nil {
+			if st, err := known.stamp(f, base); err == nil {
 				w.scan.noteSkipped(inRoot, st.isDir())
 			}
 			continue
 		}
-		st, err := stampAt(f, base)
+		st, err := known.stamp(f, base)
 		if err != nil {
 			return walkError(inTree, err)
 		}

@@ -100,6 +100,11 @@ func (w *Watcher) watch(s *scan) (scanAgain bool) {
 			w.pollReason = dir + " is on " + name + ", where inotify does not report changes by other hosts"
 		}
 	}
+
+	if w.pollReason == "" {
+		w.listings = listings{}
+		w.marker = watchMarker(n)
+	}
 	return true
 }
 
@@ -109,6 +114,10 @@ func (w *Watcher) stopWatching() {
 		_ = w.notifier.Close()
 		w.notifier = nil
 	}
+	if w.marker != nil {
+		_ = w.marker.Close()
+	}
+	w.listings, w.marker = nil, nil
 }
 
 // pollInterval returns the interval between scans while polling. It is longer for

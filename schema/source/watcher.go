@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -42,6 +44,8 @@ type Watcher struct {
 	// Used only by the goroutine of Run.
 	notifier     notifier          // nil if inotify is not used
 	watched      map[string]folder // nil if the watches have to be renewed
+	listings     listings          // nil unless inotify reports the changes of all folders
+	marker       *os.File          // see awaitEvents; nil if it is not watched
 	renewed      time.Time         // when they were last renewed
 	last         *scan
 	lastScan     time.Time // when it ended
@@ -161,11 +165,8 @@ func (w *Watcher) Run(ctx context.Context) error {
 			w.next, w.watched = time.Now(), nil
 		case <-w.reload:
 			w.scheduleReload()
-		case w.debouncer.completeAt = <-w.readNow:
-			w.scanAndPublish() // reading only the changed files is much faster
-			w.debouncer.completeAt = time.Time{}
-			w.scheduleReload()
-			w.next = w.next.Add(w.o.Quiet) // the change has the processors first
+		case declared := <-w.readNow:
+			w.readComplete(declared)
 		case <-timer.C:
 			w.scanAndPublish()
 		}
@@ -183,6 +184,7 @@ func (w *Watcher) scheduleReload() {
 // event schedules a scan after an event for a path. Events only trigger scans, which
 // find out what changed. While a tool writes, scans take at most a tenth of the time.
 func (w *Watcher) event(e fsnotify.Event) {
+	w.listings.forget(w.watched[filepath.Dir(e.Name)].id, e)
 	if !w.last.concerns(e.Name) {
 		return
 	}
@@ -232,7 +234,7 @@ func (w *Watcher) scan() *scan {
 	}
 	for range 5 {
 		start := time.Now()
-		w.last = scanRoot(w.o.Root)
+		w.last = scanWith(w.o.Root, nil, w.listings)
 		again := w.watch(w.last)
 		w.lastScan = time.Now()
 		w.scanDuration = w.lastScan.Sub(start)
@@ -247,7 +249,10 @@ func (w *Watcher) scan() *scan {
 // readAndPublish reads the files and publishes the tree.
 func (w *Watcher) readAndPublish(s *scan) decision {
 	start := time.Now()
-	tree, err := w.reader.read(w.o.Root, s)
+	tree, err := w.reader.read(w.o.Root, s, w.scanAfterRead)
+	if err != nil {
+		clear(w.listings) // they may be the cause
+	}
 	if errors.Is(err, errOpen) { // closing the file causes no event
 		return decision{scanAgain, pollInterval(w.scanDuration + time.Since(start)), "a tool is writing: " + err.Error()}
 	}
@@ -272,7 +277,7 @@ func (w *Watcher) readAndPublish(s *scan) decision {
 // markHandled records that all changes were handled, and schedules the next scan.
 func (w *Watcher) markHandled(now time.Time) {
 	w.dirtySince = time.Time{}
-	w.next = now.Add(w.o.Rescan)
+	w.next = w.renewed.Add(w.o.Rescan)
 	if w.pollReason != "" && w.o.Mode != ModeInotify {
 		w.next = now.Add(min(pollInterval(w.scanDuration), w.o.Rescan))
 	}
