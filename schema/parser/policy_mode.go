@@ -53,7 +53,7 @@ func explainPolicyKind(apiVersion, kind string) string {
 		names = append(names, k.name)
 	}
 
-	if group == policyGroup && (strings.Contains(kind, ".") || !formats.KindName.MatchString(kind)) {
+	if group == policyGroup && (strings.Contains(kind, ".") || !formats.KindName().MatchString(kind)) {
 		return "kind " + kind + " (" + apiVersion + ") has characters that no kind has; did you mean \"NetworkPolicy\"?"
 	}
 	if near := suggest.Nearest(kind, names); near != "" && !isOtherPolicy(kind+"."+group) {

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,7 +13,7 @@ import (
 
 // envStatement matches an assignment at the start of a text, or else the rest of the line. Its groups are the name, and the value in
 // single quotes, in double quotes or without quotes. Only quoted values can have several lines.
-var envStatement = regexp.MustCompile(`^[\s\x{a0}]*(?:(?:export[ \t]+)?([\pL\pN_.\[\]-]+)` + blanks + `[=:]` + blanks +
+var envStatement = text.Pattern(`^[\s\x{a0}]*(?:(?:export[ \t]+)?([\pL\pN_.\[\]-]+)` + blanks + `[=:]` + blanks +
 	`(?:'((?s:\\.|[^'\\])*)'|"((?s:\\.|[^"\\])*)"|(.*))|.*)`)
 
 const blanks = `[ \t\x{a0}]*`
@@ -52,7 +51,7 @@ type Assignment struct {
 func Assignments(content []byte) (all []Assignment) {
 	line := 1
 	for rest := text.TrimMark(string(content)); rest != ""; {
-		match := envStatement.FindStringSubmatch(rest)
+		match := envStatement().FindStringSubmatch(rest)
 		rest = rest[len(match[0]):]
 		line += strings.Count(match[0], "\n")
 

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Meaning is like Text, without the known differences between versions of compose: quotes, the order of keys, the base of
@@ -71,7 +72,7 @@ func (c *Config) TextOfV2(keys ...string) string {
 	}
 
 	for text := range descendants(node) {
-		if text.Style == yaml.SingleQuotedStyle && ambiguous.MatchString(text.Value) {
+		if text.Style == yaml.SingleQuotedStyle && ambiguous().MatchString(text.Value) {
 			text.Style = yaml.DoubleQuotedStyle
 		}
 	}
@@ -81,7 +82,7 @@ func (c *Config) TextOfV2(keys ...string) string {
 }
 
 // ambiguous matches the texts that YAML 1.1 reads as a boolean, or as a number with base 60.
-var ambiguous = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|[-+]?\d[\d_]*(:\d\d?)+(\.[\d_]*)?)$`)
+var ambiguous = text.Pattern(`^(?i:y|n|yes|no|on|off|[-+]?\d[\d_]*(:\d\d?)+(\.[\d_]*)?)$`)
 
 func useDecimalModes(service *yaml.Node) {
 	for _, file := range slices.Concat(items(service, "secrets"), items(service, "configs")) {

@@ -1,20 +1,21 @@
 package compose
 
 import (
-	"regexp"
 	"slices"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
-var unsetWarning = regexp.MustCompile(`The \\?"(\w+)\\?" variable is not set`)
+var unsetWarning = text.Pattern(`The \\?"(\w+)\\?" variable is not set`)
 
 // Unset returns the variables of the compose files that compose has warned of. inEnvFile says that it has also warned of others.
 // Their names are secret, because they are usually the rest of a password with a dollar sign.
 //
 // Compose 2.26 also warns of a branch that it does not take, as in ${ADMIN:+https://${ADMIN}}. Such a warning does not count.
 func (in *Inputs) Unset(warnings string) (names []string, inEnvFile bool) {
-	matches := unsetWarning.FindAllStringSubmatch(warnings, -1)
+	matches := unsetWarning().FindAllStringSubmatch(warnings, -1)
 	if len(matches) == 0 {
 		return nil, false
 	}

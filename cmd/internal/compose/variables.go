@@ -2,8 +2,9 @@ package compose
 
 import (
 	"io/fs"
-	"regexp"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // This file and envfile.go do not use the packages template and dotenv of compose-go. Those log the names of unset variables, which
@@ -102,7 +103,7 @@ func (v *Variables) expand(text string, u *usage) string {
 type substitution struct{ name, operator, branch string }
 
 // substitutionStart matches $$, $NAME, ${NAME}, or the other forms up to their branch.
-var substitutionStart = regexp.MustCompile(`\$(?:\$|[A-Za-z_]\w*|\{[A-Za-z_]\w*(?:\}|:?[-+?]))`)
+var substitutionStart = text.Pattern(`\$(?:\$|[A-Za-z_]\w*|\{[A-Za-z_]\w*(?:\}|:?[-+?]))`)
 
 // substitute replaces the outermost substitutions of a text, and $$ by $.
 func substitute(text string, replace func(substitution) string) string {
@@ -110,7 +111,7 @@ func substitute(text string, replace func(substitution) string) string {
 	write := func(part string) { out.WriteString(part[:min(len(part), maxValue-out.Len())]) }
 
 	for {
-		match := substitutionStart.FindStringIndex(text)
+		match := substitutionStart().FindStringIndex(text)
 		if match == nil {
 			break
 		}

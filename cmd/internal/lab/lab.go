@@ -20,7 +20,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // DefaultName is the default name of a lab.
@@ -81,11 +82,11 @@ type Host struct {
 	PrivateKey string
 }
 
-var validName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?$`)
+var validName = text.Pattern(`^[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?$`)
 
 // CheckName rejects names that are unsafe or too long in the path of a socket.
 func CheckName(name string) error {
-	if !validName.MatchString(name) {
+	if !validName().MatchString(name) {
 		return fmt.Errorf("lab name %q: want lower-case letters, digits and dashes, at most 32", name)
 	}
 	return nil

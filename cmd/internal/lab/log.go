@@ -9,10 +9,10 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/schema/text"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -24,10 +24,10 @@ type Applied struct {
 	Reaction time.Duration
 }
 
-var appliedLine = regexp.MustCompile(`^time=(\S+) .*msg="plan applied".* reaction=(\S+)`)
+var appliedLine = text.Pattern(`^time=(\S+) .*msg="plan applied".* reaction=(\S+)`)
 
 func parseApplied(line string) (a Applied, ok bool) {
-	m := appliedLine.FindStringSubmatch(line)
+	m := appliedLine().FindStringSubmatch(line)
 	if m == nil {
 		return a, false
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,20 +16,20 @@ import (
 
 var (
 	// anyMAC matches the MAC in the formats dotenv, JSON, YAML and INI.
-	anyMAC = regexp.MustCompile(`(?m)(^sops_mac=|"mac": ?"|^[ \t]+mac: "?|^mac *= *)ENC\[AES256_GCM,data:`)
+	anyMAC = text.Pattern(`(?m)(^sops_mac=|"mac": ?"|^[ \t]+mac: "?|^mac *= *)ENC\[AES256_GCM,data:`)
 	// anySealed matches an encrypted value outside of a comment.
-	anySealed = regexp.MustCompile(`(?m)^[^#\n]*ENC\[AES256_GCM,data:[^,\s]+,iv:`)
+	anySealed = text.Pattern(`(?m)^[^#\n]*ENC\[AES256_GCM,data:[^,\s]+,iv:`)
 )
 
 // IsEncrypted reports whether sops has written a file, in any format.
 func IsEncrypted(content []byte) bool {
-	return HasCiphertext(content) && anyMAC.Match(text.Decode(content))
+	return HasCiphertext(content) && anyMAC().Match(text.Decode(content))
 }
 
 // HasCiphertext reports whether a file has an encrypted value, which may have been copied from another file.
 func HasCiphertext(content []byte) bool {
 	decoded := string(text.Decode(content))
-	return strings.Contains(decoded, "ENC[") && anySealed.MatchString(decoded) // the first search is much faster
+	return strings.Contains(decoded, "ENC[") && anySealed().MatchString(decoded) // the first search is much faster
 }
 
 // Delivery describes how the files of a Project get to its containers. Their names are relative to Path.

@@ -3,23 +3,23 @@ package sops
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // ConfigFile has the rules by which sops chooses the recipients of a file.
 const ConfigFile = ".sops.yaml"
 
 // encryptedName matches the name of an encrypted file. Its groups are the parts of the plain name.
-var encryptedName = regexp.MustCompile(`^(.*)\.sops(\..+)?$`)
+var encryptedName = text.Pattern(`^(.*)\.sops(\..+)?$`)
 
 // PlainName returns the path that an encrypted file has on hosts, or "" for any other file.
 func PlainName(name string) string {
 	dir, base := path.Split(name)
-	match := encryptedName.FindStringSubmatch(base)
+	match := encryptedName().FindStringSubmatch(base)
 	if match == nil || base == ConfigFile || strings.Trim(match[1]+match[2], ".") == "" {
 		return ""
 	}
@@ -38,7 +38,7 @@ func EncryptedName(plain string) string {
 func IsEnvFile(name string) bool { return path.Ext(name) == ".env" }
 
 // composeOverride matches the files that compose adds to its default one.
-var composeOverride = regexp.MustCompile(`^(docker-)?compose\.override\.ya?ml$`)
+var composeOverride = text.Pattern(`^(docker-)?compose\.override\.ya?ml$`)
 
 // otherFormats are the endings for which sops uses a format that Parse does not read.
 var otherFormats = []string{".yaml", ".yml", ".json", ".ini"}
@@ -56,7 +56,7 @@ func CheckName(name string, all []string) error {
 			What:   fmt.Sprintf("it would become %s on hosts, but git also has %s", plain, all[i]),
 			Remedy: "remove one of them; if git has had a password in plain text, change that",
 		}
-	case composeOverride.MatchString(plain):
+	case composeOverride().MatchString(plain):
 		return deploy.Error{What: "compose files cannot be encrypted", Remedy: "put its passwords into .sops.env, and use them as ${NAME}"}
 	case slices.Contains(otherFormats, path.Ext(name)):
 		return deploy.Error{

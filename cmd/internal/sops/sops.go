@@ -16,11 +16,11 @@ import (
 	"maps"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // MaxSize limits an encrypted file.
@@ -117,11 +117,11 @@ func Parse(name string, content []byte) (*File, error) {
 	return parseBinary(content)
 }
 
-var convertedMAC = regexp.MustCompile(`(?m)^sops_mac=.*\r$`)
+var convertedMAC = text.Pattern(`(?m)^sops_mac=.*\r$`)
 
 // WithUnixLines undoes the conversion of an env file to CRLF, which sops cannot read. In other files, a CR is part of a value.
 func WithUnixLines(content []byte) []byte {
-	if !convertedMAC.Match(content) {
+	if !convertedMAC().Match(content) {
 		return content
 	}
 	return bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
@@ -246,7 +246,7 @@ func (e *Entry) parse(settings metadata) error {
 	switch e.Sealed = parseSealed(e.Text, "str"); {
 	case e.Sealed != nil:
 		return nil
-	case sealedValue.MatchString(e.Text) && !strings.HasSuffix(e.Text, ",type:str]"):
+	case sealedValue().MatchString(e.Text) && !strings.HasSuffix(e.Text, ",type:str]"):
 		return deploy.Error{
 			What:   fmt.Sprintf("the value of %.60q is no text, so sops may have changed it", e.Name),
 			Remedy: "set it again with `sops edit`; for `sops set`, a value needs double quotes",
@@ -263,11 +263,11 @@ func (e *Entry) parse(settings metadata) error {
 	}
 }
 
-var sealedValue = regexp.MustCompile(`^ENC\[AES256_GCM,data:([^,]+),iv:([^,]+),tag:([^,]+),type:(\w+)\]$`)
+var sealedValue = text.Pattern(`^ENC\[AES256_GCM,data:([^,]+),iv:([^,]+),tag:([^,]+),type:(\w+)\]$`)
 
 // parseSealed returns nil unless a text is an encrypted value of some type.
 func parseSealed(text, kind string) *Sealed {
-	match := sealedValue.FindStringSubmatch(text)
+	match := sealedValue().FindStringSubmatch(text)
 	if match == nil || match[4] != kind {
 		return nil
 	}

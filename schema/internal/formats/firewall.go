@@ -60,5 +60,5 @@ func isSender(s string) bool {
 // isLinkPattern accepts the name of a link, or its beginning with a final *. The kernel counts bytes.
 func isLinkPattern(s string) bool {
 	name := strings.TrimSuffix(s, "*")
-	return linkName.MatchString(name) && len(name) <= 15 && !strings.ContainsAny(name, "*\x00")
+	return linkName().MatchString(name) && len(name) <= 15 && !strings.ContainsAny(name, "*\x00")
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"math"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Format is a value of the keyword format in the JSON Schema.
@@ -24,14 +24,14 @@ type Format struct {
 }
 
 var (
-	KindName     = regexp.MustCompile(`^(\*|[A-Z][A-Za-z0-9]*(\.[a-z0-9]([-.a-z0-9]*[a-z0-9])?)?)$`)
-	sysctlName   = regexp.MustCompile(`^[a-z]+([./][a-zA-Z0-9_-]+)+$`)
-	linkName     = regexp.MustCompile(`^[^\s/:%]{1,15}$`)
-	macAddress   = regexp.MustCompile(`^[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}$`)
-	WholeNumber  = regexp.MustCompile(`^[0-9]{1,9}$`)
-	headerName   = regexp.MustCompile(`^[-A-Za-z0-9]+$`)
-	urlPath      = regexp.MustCompile(`^([^\x00-\x20\x7f%]|%[0-9A-Fa-f]{2})*$`)
-	percentRange = regexp.MustCompile(`^(100|[0-9]{1,2})%$`)
+	KindName     = text.Pattern(`^(\*|[A-Z][A-Za-z0-9]*(\.[a-z0-9]([-.a-z0-9]*[a-z0-9])?)?)$`)
+	sysctlName   = text.Pattern(`^[a-z]+([./][a-zA-Z0-9_-]+)+$`)
+	linkName     = text.Pattern(`^[^\s/:%]{1,15}$`)
+	macAddress   = text.Pattern(`^[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}$`)
+	WholeNumber  = text.Pattern(`^[0-9]{1,9}$`)
+	headerName   = text.Pattern(`^[-A-Za-z0-9]+$`)
+	urlPath      = text.Pattern(`^([^\x00-\x20\x7f%]|%[0-9A-Fa-f]{2})*$`)
+	percentRange = text.Pattern(`^(100|[0-9]{1,2})%$`)
 )
 
 // All lists the formats of the schema by name.
@@ -69,7 +69,7 @@ func All() map[string]Format {
 		"duration-positive":  ok("a duration such as 72h or 90m, above zero", func(s string) bool { d, err := time.ParseDuration(s); return err == nil && d > 0 }),
 		"port-range":         ok("a port range such as 30000-32767, the lower port first", func(s string) bool { _, ok := ParsePortRange(s); return ok }),
 		"node-port-address":  ok("primary, all or a CIDR without host bits", func(s string) bool { return s == "primary" || s == "all" || isCIDR(s) }),
-		"interface-name":     ok("a network interface's name (1 to 15 characters, without space, / : or %)", func(s string) bool { return linkName.MatchString(s) && s != "." && s != ".." }),
+		"interface-name":     ok("a network interface's name (1 to 15 characters, without space, / : or %)", func(s string) bool { return linkName().MatchString(s) && s != "." && s != ".." }),
 		"ports":              ok("a port or a range with an optional protocol, such as 22, 53/udp or 60000-61000/udp", isPorts),
 		"ip-protocol":        ok("the name or number of an IP protocol, such as vrrp, gre, esp or 112", isProtocol),
 		"sender":             ok("an IP address, a range such as 192.0.2.0/24 without host bits, or nodes", isSender),
@@ -77,13 +77,13 @@ func All() map[string]Format {
 		"mac":                ok("a unicast MAC address such as 02:42:ac:11:00:02", isMAC),
 		"duration-seconds":   ok("a duration in whole seconds such as 25s, at most 65535s", isSeconds),
 		"public-key":         ok("32 bytes in base64, as wg pubkey prints", isPublicKey),
-		"kind":               ok("*, a kind or Kind.group", KindName.MatchString),
-		"count":              ok("a whole number in quotes", WholeNumber.MatchString),
-		"count-or-percent":   ok("a whole number or a percentage such as 50%", percentRange.MatchString),
-		"sysctl":             ok("the name of a sysctl, such as net.core.somaxconn", sysctlName.MatchString),
+		"kind":               ok("*, a kind or Kind.group", KindName().MatchString),
+		"count":              ok("a whole number in quotes", WholeNumber().MatchString),
+		"count-or-percent":   ok("a whole number or a percentage such as 50%", percentRange().MatchString),
+		"sysctl":             ok("the name of a sysctl, such as net.core.somaxconn", sysctlName().MatchString),
 		"probe-host":         ok("an IP address; set a host name with the header Host in httpHeaders", isProbeHost),
 		"url-path":           ok("a path such as /healthz?full=1, without spaces", isURLPath),
-		"header-name":        ok("the name of an HTTP header (A-Z, a-z, 0-9 and -)", headerName.MatchString),
+		"header-name":        ok("the name of an HTTP header (A-Z, a-z, 0-9 and -)", headerName().MatchString),
 		"one-line":           ok("one line", func(s string) bool { return !strings.ContainsAny(s, "\n\r\x00") }),
 		"class-name":         ok("a DNS name of at most 63 characters", func(s string) bool { return schema.IsDNSName(s) && schema.IsLabelValue(s) }),
 		"http-host":          ok("a DNS name in lower case, or a wildcard such as *.example.com, without a port", IsHTTPHost),
@@ -206,7 +206,7 @@ func ParseMAC(s string) (out [6]byte) {
 // isMAC accepts unicast addresses other than zero (IEEE 802).
 func isMAC(s string) bool {
 	mac := ParseMAC(s)
-	return macAddress.MatchString(s) && mac != [6]byte{} && mac[0]&1 == 0
+	return macAddress().MatchString(s) && mac != [6]byte{} && mac[0]&1 == 0
 }
 
 // isSeconds accepts the values of a WireGuard keepalive interval.
@@ -225,21 +225,21 @@ func isProbeHost(s string) bool { return s == "" || s == ProbeLocalhost || IsIP(
 // isURLPath accepts what can follow the host and port of a URL.
 func isURLPath(s string) bool {
 	path, _, _ := strings.Cut(s, "?")
-	return urlPath.MatchString(s) && !strings.Contains(path, "://")
+	return urlPath().MatchString(s) && !strings.Contains(path, "://")
 }
 
 var (
-	httpsURL     = regexp.MustCompile(`^https://([^/?#@]+)(/[!-~]*)?$`)
-	emailAddress = regexp.MustCompile(`^[-A-Za-z0-9!#$%&'*+/=?^_{|}~.]{1,64}@(.+)$`)
+	httpsURL     = text.Pattern(`^https://([^/?#@]+)(/[!-~]*)?$`)
+	emailAddress = text.Pattern(`^[-A-Za-z0-9!#$%&'*+/=?^_{|}~.]{1,64}@(.+)$`)
 )
 
 func isHTTPSURL(s string) bool {
-	match := httpsURL.FindStringSubmatch(s)
+	match := httpsURL().FindStringSubmatch(s)
 	return match != nil && (isHostPort(match[1]) || isHostPort(match[1]+":443"))
 }
 
 func isEmailAddress(s string) bool {
-	match := emailAddress.FindStringSubmatch(s)
+	match := emailAddress().FindStringSubmatch(s)
 	return match != nil && schema.IsDNSName(strings.ToLower(match[1]))
 }
 
@@ -268,5 +268,5 @@ const ProbeLocalhost = "localhost"
 // isUpTo accepts a whole number from 1 to limit.
 func isUpTo(s string, limit int) bool {
 	n, _ := strconv.Atoi(s)
-	return WholeNumber.MatchString(s) && n >= 1 && n <= limit
+	return WholeNumber().MatchString(s) && n >= 1 && n <= limit
 }

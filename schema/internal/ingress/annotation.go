@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const annotationsAt = syntax.Pointer("/metadata/annotations")
@@ -291,11 +292,11 @@ func (r *optionReader) clientRanges(a annotation) []netip.Prefix {
 	return schema.Outermost(ranges)
 }
 
-var sizeWithUnit = regexp.MustCompile(`^([0-9]{1,18})(?:([kmg])i?b?)?$`)
+var sizeWithUnit = text.Pattern(`^([0-9]{1,18})(?:([kmg])i?b?)?$`)
 
 // bodySize reads a size in the form of nginx. It takes 8Mi and 8MB for 8m.
 func (r *optionReader) bodySize(a annotation) int64 {
-	match := sizeWithUnit.FindStringSubmatch(strings.ToLower(a.value))
+	match := sizeWithUnit().FindStringSubmatch(strings.ToLower(a.value))
 	if match == nil {
 		r.Refuse(a.at(), "the body size %q must be a number with an optional k, m or g, such as 8m; 0 is no limit", a.value)
 		return 0
@@ -310,7 +311,7 @@ func (r *optionReader) bodySize(a annotation) int64 {
 // timeout reads a number of seconds, or a duration with units. A mistake does not stop the routes.
 func (o *routeOptions) timeout(a annotation) time.Duration {
 	text := a.value
-	if formats.WholeNumber.MatchString(text) {
+	if formats.WholeNumber().MatchString(text) {
 		text += "s"
 	}
 

@@ -2,14 +2,14 @@ package ingress
 
 import (
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
-var cookiePath = regexp.MustCompile(`^/[!-:<-~]{0,200}$`) // printable, without a semicolon
+var cookiePath = text.Pattern(`^/[!-:<-~]{0,200}$`) // printable, without a semicolon
 
 // readAffinity reads the annotations that keep a visitor at one endpoint. A mistake in a detail leaves its default.
 func (o *routeOptions) readAffinity(list *nginxAnnotations) {
@@ -63,7 +63,7 @@ var affinityOptions = []struct {
 }
 
 func readCookieName(value string, cookie *schema.RouteAffinity) error {
-	if !headerName.MatchString(strings.ReplaceAll(value, ".", "_")) {
+	if !headerName().MatchString(strings.ReplaceAll(value, ".", "_")) {
 		return errors.New("a name has only letters, digits and . _ -; the cookie is " + schema.DefaultAffinityCookie)
 	}
 	cookie.Name = value
@@ -71,7 +71,7 @@ func readCookieName(value string, cookie *schema.RouteAffinity) error {
 }
 
 func readCookiePath(value string, cookie *schema.RouteAffinity) error {
-	if !cookiePath.MatchString(value) {
+	if !cookiePath().MatchString(value) {
 		return errors.New("it must be a path, such as /shop")
 	}
 	cookie.Path = value

@@ -3,7 +3,6 @@ package ingress
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/diagnose"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // The defaults of ingress-nginx.
@@ -76,7 +76,7 @@ func (o *routeOptions) limitCORS() {
 	}
 }
 
-var originForm = regexp.MustCompile(`^[a-z][a-z0-9+.-]*://((\*\.)?[\w-]+(\.[\w-]+)*|\[[0-9a-f:]+\])(:\d{1,5})?$`)
+var originForm = text.Pattern(`^[a-z][a-z0-9+.-]*://((\*\.)?[\w-]+(\.[\w-]+)*|\[[0-9a-f:]+\])(:\d{1,5})?$`)
 
 // readOrigins returns origins as browsers send them, or nil for all.
 func readOrigins(value string) ([]string, error) {
@@ -90,7 +90,7 @@ func readOrigins(value string) ([]string, error) {
 
 	for i, origin := range origins {
 		origin = strings.TrimSuffix(origin, "/")
-		if !originForm.MatchString(origin) {
+		if !originForm().MatchString(origin) {
 			return nil, fmt.Errorf("has %.60q, which is no origin; write it like https://app.example.com or https://*.example.com", origin)
 		}
 
@@ -113,7 +113,7 @@ func readNamesInto(target *string) func(value string) error {
 
 		names := listItems(value)
 		for _, name := range names {
-			if name != "*" && !headerName.MatchString(name) {
+			if name != "*" && !headerName().MatchString(name) {
 				return fmt.Errorf("has %.60q; write names, separated by commas", name)
 			}
 		}

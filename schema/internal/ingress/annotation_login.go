@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // readLogin reads the annotations for a login server. Resolve finds the server, because that takes the other documents.
@@ -122,19 +123,19 @@ func (l *loginDraft) readMethod(value string) error {
 const maxLoginHeaders = 32
 
 var (
-	headerName    = regexp.MustCompile(`^[\w-]{1,100}$`)
+	headerName    = text.Pattern(`^[\w-]{1,100}$`)
 	framingHeader = anyOf(`(?i)^%s$`, `host connection content-length transfer-encoding upgrade te trailer expect`)
-	commentLine   = regexp.MustCompile(`(?m)^\s*#.*$`)
+	commentLine   = text.Pattern(`(?m)^\s*#.*$`)
 	// headerDirective matches one directive at the start of a snippet, and a comment after it.
-	headerDirective = regexp.MustCompile(`^proxy_set_header\s+["']?([\w-]+)["']?\s+` +
+	headerDirective = text.Pattern(`^proxy_set_header\s+["']?([\w-]+)["']?\s+` +
 		`(?:"([^"\\]*)"|'([^'\\]*)'|([^\s;"'\\]+))\s*;\s*(?:#.*\s*)?`)
 )
 
 func (l *loginDraft) readIdentity(value string) error {
-	for name := range strings.SplitSeq(commentLine.ReplaceAllString(value, ""), ",") {
+	for name := range strings.SplitSeq(commentLine().ReplaceAllString(value, ""), ",") {
 		switch name = strings.TrimSpace(name); {
 		case name == "" || strings.EqualFold(name, "Set-Cookie"): // that is for the client
-		case !headerName.MatchString(name) || framingHeader().MatchString(name):
+		case !headerName().MatchString(name) || framingHeader().MatchString(name):
 			return fmt.Errorf("has %.60q, which cannot be passed on; write names of headers, separated by commas", name)
 		case len(l.Identity) == maxLoginHeaders:
 			return fmt.Errorf("has more than %d headers", maxLoginHeaders)
@@ -148,8 +149,8 @@ func (l *loginDraft) readIdentity(value string) error {
 }
 
 func (l *loginDraft) readSnippet(value string) error {
-	for rest := strings.TrimSpace(commentLine.ReplaceAllString(value, "")); rest != ""; {
-		parts := headerDirective.FindStringSubmatch(rest)
+	for rest := strings.TrimSpace(commentLine().ReplaceAllString(value, "")); rest != ""; {
+		parts := headerDirective().FindStringSubmatch(rest)
 		if parts == nil {
 			return errors.New("may only have lines of the form `proxy_set_header NAME VALUE;`; " +
 				"for headers to the application, write auth-response-headers")
@@ -172,7 +173,7 @@ func (l *loginDraft) setHeader(name, value string) error {
 	case name == "Host":
 		l.Host = template
 	case framingHeader().MatchString(name) && template == "":
-	case framingHeader().MatchString(name) || !headerName.MatchString(name):
+	case framingHeader().MatchString(name) || !headerName().MatchString(name):
 		return fmt.Errorf("cannot set the header %.60s; remove that line", name)
 	case len(l.Headers) == maxLoginHeaders:
 		return fmt.Errorf("has more than %d headers", maxLoginHeaders)
@@ -184,15 +185,15 @@ func (l *loginDraft) setHeader(name, value string) error {
 	return nil
 }
 
-var headerInitial = regexp.MustCompile(`(^|-)[a-z]`)
+var headerInitial = text.Pattern(`(^|-)[a-z]`)
 
 // canonicalHeader spells the name of a header as net/http does.
 func canonicalHeader(name string) string {
-	return headerInitial.ReplaceAllStringFunc(strings.ToLower(name), strings.ToUpper)
+	return headerInitial().ReplaceAllStringFunc(strings.ToLower(name), strings.ToUpper)
 }
 
 func (l *loginDraft) readReturnParameter(value string) error {
-	if !headerName.MatchString(value) {
+	if !headerName().MatchString(value) {
 		return errors.New("must be the name of a parameter, such as rd")
 	}
 

@@ -53,7 +53,7 @@ func (r *optionReader) readUserHeader(a annotation) {
 	case r.out.Password == nil && r.out.lacking != "": // the password has a mistake
 	case r.out.Password == nil:
 		r.lack(a, "needs a password; add auth-type and auth-secret, or write auth-response-headers for a login server")
-	case !headerName.MatchString(a.value) || framingHeader().MatchString(a.value) || reservedHeader().MatchString(a.value):
+	case !headerName().MatchString(a.value) || framingHeader().MatchString(a.value) || reservedHeader().MatchString(a.value):
 		r.lack(a, "must be the name of a header for the user, such as X-Remote-User")
 	default:
 		r.out.Password.UserHeader = canonicalHeader(a.value)

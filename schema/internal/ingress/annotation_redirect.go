@@ -1,13 +1,13 @@
 package ingress
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // readRedirects reads the annotations that send clients elsewhere.
@@ -64,7 +64,7 @@ func (r *optionReader) readLocation(name string, status int) {
 	r.out.Location = &schema.RouteLocation{URL: u.String(), Status: status}
 }
 
-var ownOrigin = regexp.MustCompile(`(?:https?|\$\{scheme\})://\$\{(?:http_)?host\}(/|\$\{\w*uri\})`)
+var ownOrigin = text.Pattern(`(?:https?|\$\{scheme\})://\$\{(?:http_)?host\}(/|\$\{\w*uri\})`)
 
 // finishRedirects adapts the redirects of an Ingress to one of its routes. None leads to a host that the client has chosen.
 func (c *conversion) finishRedirects(r *routeDraft) {
@@ -78,8 +78,8 @@ func (c *conversion) finishRedirects(r *routeDraft) {
 
 	if r.Options.Login != nil {
 		login := *r.Options.Login
-		if at := ownOrigin.FindStringIndex(login.SignIn); strings.HasPrefix(login.SignIn, "/") || (at != nil && at[0] == 0) {
-			login.SignIn = ownOrigin.ReplaceAllString(login.SignIn, "$1")
+		if at := ownOrigin().FindStringIndex(login.SignIn); strings.HasPrefix(login.SignIn, "/") || (at != nil && at[0] == 0) {
+			login.SignIn = ownOrigin().ReplaceAllString(login.SignIn, "$1")
 		}
 
 		r.Options.Login = &login
@@ -87,7 +87,7 @@ func (c *conversion) finishRedirects(r *routeDraft) {
 		urls += page
 	}
 
-	if r.Refusal == "" && hostVariable.MatchString(urls) {
+	if r.Refusal == "" && hostVariable().MatchString(urls) {
 		r.Refusal = "it has no host, so each client could choose the $host of its redirect; give the rule a host"
 		c.Warn(r.at, "%s%s", notServed(r.at), r.Refusal)
 	}

@@ -50,7 +50,7 @@ func (o *routeOptions) setRewrite(value string) error {
 		return err
 	case u.host != "":
 		o.Location = &schema.RouteLocation{URL: withClientQuery(u.String()), Status: 302}
-	case strings.ContainsAny(groupVariable.ReplaceAllString(u.target, ""), "$#"):
+	case strings.ContainsAny(groupVariable().ReplaceAllString(u.target, ""), "$#"):
 		return errors.New("can have only the variables $1 to $9, and no fragment; write a group in the path, such as /(.*)")
 	case strings.Count(u.target, "$") > 16:
 		return errors.New("has more than 16 variables")
@@ -121,7 +121,7 @@ func (c *conversion) finishRewrite(r *routeDraft, target annotation) {
 		r.Options.Rewrite = ""
 	}
 
-	for _, variable := range groupVariable.FindAllString(r.Options.Rewrite, -1) {
+	for _, variable := range groupVariable().FindAllString(r.Options.Rewrite, -1) {
 		if group := int(variable[len("${")] - '0'); group > r.groups && r.Refusal == "" {
 			c.Warn(r.at, "rewrite-target uses $%d, which is always empty, because the path %q has no such group; "+
 				"to remove a prefix, write the path /PREFIX(/|$)(.*) and the target /$2", group, r.written)

@@ -3,7 +3,6 @@ package ingress
 import (
 	"encoding/hex"
 	"path"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -12,10 +11,11 @@ import (
 	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // decoratedHost matches a host with the parts of a URL that people write around it.
-var decoratedHost = regexp.MustCompile(`^\s*(?:[a-z]+://)?([^:/\s]*?)\.?(?::[0-9]+)?(?:/\S*)?\s*$`)
+var decoratedHost = text.Pattern(`^\s*(?:[a-z]+://)?([^:/\s]*?)\.?(?::[0-9]+)?(?:/\S*)?\s*$`)
 
 // hostOf returns the host of a rule, or the one that an invalid rule means. ok is false if that is unknown.
 func hostOf(rule *syntax.Node) (host string, ok bool) {
@@ -41,7 +41,7 @@ func hostOf(rule *syntax.Node) (host string, ok bool) {
 	if n.Kind == syntax.Sequence && len(n.Items) > 0 {
 		n = n.Items[0]
 	}
-	match := decoratedHost.FindStringSubmatch(strings.ToLower(n.Text))
+	match := decoratedHost().FindStringSubmatch(strings.ToLower(n.Text))
 	if match == nil || !formats.IsHTTPHost(match[1]) && !formats.IsIP(match[1]) {
 		return "", false
 	}
@@ -143,14 +143,14 @@ func unescapePath(s string) (decoded string, ok bool) {
 }
 
 // innerGroup matches a group of a regular expression that has no other group inside.
-var innerGroup = regexp.MustCompile(`\([^()]*\)`)
+var innerGroup = text.Pattern(`\([^()]*\)`)
 
 // literalPrefix returns the prefix that stands in for a regular expression or a glob.
 //
 // A prefix matches whole segments, so /api/v[12] needs /api. For /admin.* that is the whole host. This is worth it only if
 // the route restricts access; otherwise the result is /admin.
 func literalPrefix(pattern string, restricts bool) string {
-	if strings.Contains(innerGroup.ReplaceAllString(pattern, ""), "|") {
+	if strings.Contains(innerGroup().ReplaceAllString(pattern, ""), "|") {
 		return "/"
 	}
 

@@ -71,8 +71,8 @@ func scopeOf(at syntax.Pointer) syntax.Pointer {
 		if parts[1] == "defaultBackend" {
 			return "/spec/defaultBackend"
 		}
-	case !strings.HasPrefix(text, "/spec/rules/") || !formats.WholeNumber.MatchString(parts[2]):
-	case len(parts) >= 6 && parts[3] == "http" && parts[4] == "paths" && formats.WholeNumber.MatchString(parts[5]):
+	case !strings.HasPrefix(text, "/spec/rules/") || !formats.WholeNumber().MatchString(parts[2]):
+	case len(parts) >= 6 && parts[3] == "http" && parts[4] == "paths" && formats.WholeNumber().MatchString(parts[5]):
 		return syntax.Pointer("").Field(parts[:6]...)
 	default:
 		return syntax.Pointer("").Field(parts[:3]...)

@@ -128,7 +128,7 @@ func (u urlTemplate) backend(service schema.Name) schema.RouteBackend {
 func (c *resolver) loginSite(protected *schema.Route, u urlTemplate, sites siteMap) (schema.RouteBackend, error) {
 	const remedy = "add an Ingress for it, or name a Service: http://NAME.NAMESPACE.svc:PORT/PATH, " +
 		"with an ExternalName for a server outside"
-	host := strings.TrimSuffix(hostVariable.ReplaceAllLiteralString(u.host, protected.Host), ".")
+	host := strings.TrimSuffix(hostVariable().ReplaceAllLiteralString(u.host, protected.Host), ".")
 
 	for _, class := range append([]string{protected.Class}, ClassNames(c.settings)...) {
 		r := sites[class].Find(host, u.path())

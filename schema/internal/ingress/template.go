@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"strings"
 	"unicode"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // templateVariables maps the variables of nginx to those of a template in schema.RouteOptions.
@@ -21,9 +21,9 @@ var templateVariables = map[string]string{
 }
 
 var (
-	nginxVariable = regexp.MustCompile(`\$(\{\w*\}|\d|\w*)`)
-	groupVariable = regexp.MustCompile(`\$\{[1-9]\}`)
-	hostVariable  = regexp.MustCompile(`\$\{(http_)?host\}`)
+	nginxVariable = text.Pattern(`\$(\{\w*\}|\d|\w*)`)
+	groupVariable = text.Pattern(`\$\{[1-9]\}`)
+	hostVariable  = text.Pattern(`\$\{(http_)?host\}`)
 )
 
 // readTemplate converts a text with variables of nginx. Its errors, like those below, continue the name of an annotation.
@@ -32,11 +32,11 @@ func readTemplate(text string) (template string, err error) {
 		return "", fmt.Errorf("must have one line of at most %d bytes", maxPath)
 	}
 
-	template = nginxVariable.ReplaceAllStringFunc(text, func(variable string) string {
+	template = nginxVariable().ReplaceAllStringFunc(text, func(variable string) string {
 		name := strings.Trim(variable, "${}")
 		if known, found := templateVariables[name]; found {
 			name = known
-		} else if !groupVariable.MatchString("${" + name + "}") {
+		} else if !groupVariable().MatchString("${" + name + "}") {
 			err = fmt.Errorf("has the variable %.40s, which Poplin lacks; write $scheme, $host, $http_host, $request_uri, "+
 				"$escaped_request_uri, $request_method or $remote_addr", variable)
 		}
@@ -53,8 +53,8 @@ type urlTemplate struct {
 }
 
 var (
-	absoluteURL = regexp.MustCompile(`^((?i:https?)|\$\{scheme\})://(\[[^]]*\]|(?:[\w.-]|\$\{(?:http_)?host\})+)(:\d{1,5})?(.*)$`)
-	startOfPath = regexp.MustCompile(`^(/|\$\{(request_)?uri\})`)
+	absoluteURL = text.Pattern(`^((?i:https?)|\$\{scheme\})://(\[[^]]*\]|(?:[\w.-]|\$\{(?:http_)?host\})+)(:\d{1,5})?(.*)$`)
+	startOfPath = text.Pattern(`^(/|\$\{(request_)?uri\})`)
 )
 
 // readURL reads a URL of HTTP, or a path.
@@ -65,10 +65,10 @@ func readURL(text string) (urlTemplate, error) {
 	}
 
 	u := urlTemplate{target: template}
-	if parts := absoluteURL.FindStringSubmatch(template); parts != nil {
+	if parts := absoluteURL().FindStringSubmatch(template); parts != nil {
 		u = urlTemplate{scheme: strings.ToLower(parts[1]), host: strings.ToLower(parts[2]), port: parts[3], target: parts[4]}
 	}
-	if at := groupVariable.FindStringIndex(u.target); at != nil && at[0] == 0 {
+	if at := groupVariable().FindStringIndex(u.target); at != nil && at[0] == 0 {
 		u.target = "/" + u.target
 	}
 
@@ -76,9 +76,9 @@ func readURL(text string) (urlTemplate, error) {
 	lacksPath := u.host != "" && (u.target == "" || u.target[0] == '?' || u.target[0] == '#')
 
 	switch {
-	case (!lacksPath && !startOfPath.MatchString(u.target)) || strings.HasPrefix(template, "//"):
+	case (!lacksPath && !startOfPath().MatchString(u.target)) || strings.HasPrefix(template, "//"):
 		return u, errors.New("is no URL; write it like https://example.com/path, or a path that starts with one slash")
-	case u.host != "" && !isHostName(hostVariable.ReplaceAllString(u.host, "a")):
+	case u.host != "" && !isHostName(hostVariable().ReplaceAllString(u.host, "a")):
 		return u, errors.New("has an invalid host")
 	case !isEscaped || strings.ContainsAny(u.target, ` "\`):
 		return u, errors.New("has a space, a quote, a backslash or an invalid escape; write a space as %20")

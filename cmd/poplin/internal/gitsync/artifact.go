@@ -4,9 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"time"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // The annotations that `flux push artifact` writes.
@@ -57,7 +58,7 @@ type artifact struct {
 }
 
 // artifactCommit matches the end of a revisionAnnotation such as main@sha1:4f2c9e1….
-var artifactCommit = regexp.MustCompile(`(?:sha1:([0-9a-f]{40})|sha256:([0-9a-f]{64}))$`)
+var artifactCommit = text.Pattern(`(?:sha1:([0-9a-f]{40})|sha256:([0-9a-f]{64}))$`)
 
 // readArtifact describes the artifact that has a digest. From an index it takes the same manifest as Flux, on every architecture.
 func (r *registry) readArtifact(ctx context.Context, digest string) (*artifact, error) {
@@ -77,7 +78,7 @@ func (r *registry) readArtifact(ctx context.Context, digest string) (*artifact, 
 	}
 
 	a := &artifact{digest: digest, id: digest, layer: m.Layers[0]}
-	if match := artifactCommit.FindStringSubmatch(m.Annotations[revisionAnnotation]); match != nil {
+	if match := artifactCommit().FindStringSubmatch(m.Annotations[revisionAnnotation]); match != nil {
 		a.id = match[1] + match[2]
 	}
 

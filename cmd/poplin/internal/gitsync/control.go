@@ -31,7 +31,7 @@ type Request struct {
 
 // Check returns an error if the request is malformed.
 func (r Request) Check() error {
-	if r.AcceptRewrite != "" && !revisionLabel.MatchString(r.AcceptRewrite) {
+	if r.AcceptRewrite != "" && !revisionLabel().MatchString(r.AcceptRewrite) {
 		return fmt.Errorf("--accept-rewrite: %q is not a commit of at least 7 hexadecimal digits", r.AcceptRewrite)
 	}
 	return nil

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // cause is the kind of a failed fetch. It is "" if the kind is unknown.
@@ -24,18 +26,18 @@ const (
 // the words of a server, which a banner may also have.
 var causePatterns = []struct {
 	cause   cause
-	pattern *regexp.Regexp
+	pattern func() *regexp.Regexp
 }{
-	{missingBranch, regexp.MustCompile(`(?m)^fatal: couldn't find remote ref`)},
-	{unknownHostKey, regexp.MustCompile(`Host key verification failed`)},
-	{loginFailed, regexp.MustCompile(`Permission denied \([a-z]|Too many authentication failures`)},
-	{rateLimited, regexp.MustCompile(`(returned error:|HTTP) 429`)},
-	{accessDenied, regexp.MustCompile(`(returned error:|HTTP) 40[13]` +
+	{missingBranch, text.Pattern(`(?m)^fatal: couldn't find remote ref`)},
+	{unknownHostKey, text.Pattern(`Host key verification failed`)},
+	{loginFailed, text.Pattern(`Permission denied \([a-z]|Too many authentication failures`)},
+	{rateLimited, text.Pattern(`(returned error:|HTTP) 429`)},
+	{accessDenied, text.Pattern(`(returned error:|HTTP) 40[13]` +
 		`|fatal: (Authentication failed|could not read (Username|Password)|repository '.*' not found|remote error: access denied)`)},
-	{stalled, regexp.MustCompile(`timed out during banner exchange`)},
-	{unreachable, regexp.MustCompile(`(?m)^ssh: |(?i:connection (closed|reset|refused|timed out)|closed by remote host|broken pipe)` +
+	{stalled, text.Pattern(`timed out during banner exchange`)},
+	{unreachable, text.Pattern(`(?m)^ssh: |(?i:connection (closed|reset|refused|timed out)|closed by remote host|broken pipe)` +
 		`|(returned error:|HTTP) 5\d\d|(early|unexpected|:) EOF|Could not resolve|Failed to connect|(dial|read) tcp|timeout\b`)},
-	{accessDenied, regexp.MustCompile(`(?s)(` + refusalWords.String() + `).*fatal: Could not read from remote repository`)},
+	{accessDenied, text.Pattern(`(?s)(` + refusalExpression + `).*fatal: Could not read from remote repository`)},
 }
 
 // causeOf returns the kind of the error of a fetch. It reads all messages of a program, not their summary.
@@ -50,7 +52,7 @@ func causeOf(err error) cause {
 
 	output := withoutBanner(failure.output)
 	for _, p := range causePatterns {
-		if p.pattern.MatchString(output) {
+		if p.pattern().MatchString(output) {
 			return p.cause
 		}
 	}
@@ -61,7 +63,7 @@ func causeOf(err error) cause {
 func withoutBanner(output string) string {
 	offset := 0
 	for line := range strings.Lines(output) {
-		if text := strings.TrimSpace(line); marked.MatchString(text) && !noise.MatchString(text) {
+		if text := strings.TrimSpace(line); marked().MatchString(text) && !noise().MatchString(text) {
 			return output[offset:]
 		}
 		offset += len(line)
@@ -71,21 +73,23 @@ func withoutBanner(output string) string {
 
 var (
 	// noise matches the lines that say nothing about the cause of a failure: progress, dividers and general advice.
-	noise = regexp.MustCompile(`^(remote: *)?((Enumerating|Counting|Compressing|Receiving|Unpacking) objects|Resolving deltas|Total \d)` +
+	noise = text.Pattern(`^(remote: *)?((Enumerating|Counting|Compressing|Receiving|Unpacking) objects|Resolving deltas|Total \d)` +
 		`|^(remote:)?[^\pL\pN]*$|^(hint:|Warning: Permanently added|\*\* (WARNING: connection is|This session may|The server may))` +
 		`|^(fatal: Could not read from remote repository|Please make sure you have|and the repository exists)`)
 
 	// marked matches the lines that a program has marked as errors, and the errors of ssh, which have no common mark.
-	marked = regexp.MustCompile(`^(remote: *)?(?i:fatal|error):|^(ssh|kex_exchange_identification|client_loop): ` +
+	marked = text.Pattern(`^(remote: *)?(?i:fatal|error):|^(ssh|kex_exchange_identification|client_loop): ` +
 		`|^(Load key|Unable to negotiate|Received disconnect|Host key |No \S+ host key|Connection (closed|reset|timed out|to \S+ ))` +
 		`|Permission denied \([a-z]`)
 
 	// sufficient matches the errors that no free text before them can explain further.
-	sufficient = regexp.MustCompile(`^fatal: couldn't find remote ref|^Host key verification failed|Permission denied \([a-z]`)
+	sufficient = text.Pattern(`^fatal: couldn't find remote ref|^Host key verification failed|Permission denied \([a-z]`)
 
 	// refusalWords matches the free text in which a server refuses a client.
-	refusalWords = regexp.MustCompile(`(?i)denied|not (be )?found|not authorized|unauthorized|permission to|expired|blocked`)
+	refusalWords = text.Pattern(refusalExpression)
 )
+
+const refusalExpression = `(?i)denied|not (be )?found|not authorized|unauthorized|permission to|expired|blocked`
 
 const (
 	// summaryLines is the number of lines in a summary.
@@ -99,7 +103,7 @@ const (
 func summarize(stderr string) string {
 	var lines []string
 	for line := range strings.FieldsFuncSeq(stderr, func(r rune) bool { return r == '\n' || r == '\r' }) {
-		if line = strings.TrimSpace(line); !noise.MatchString(line) {
+		if line = strings.TrimSpace(line); !noise().MatchString(line) {
 			lines = append(lines, line)
 		}
 	}
@@ -127,11 +131,11 @@ func byRelevance(lines []string) []int {
 	var errs, refusals, fromServer, others []int
 	for i, line := range lines {
 		switch {
-		case sufficient.MatchString(line):
+		case sufficient().MatchString(line):
 			return append([]int{i}, errs...)
-		case marked.MatchString(line):
+		case marked().MatchString(line):
 			errs = append(errs, i)
-		case refusalWords.MatchString(line):
+		case refusalWords().MatchString(line):
 			refusals = append(refusals, i)
 		case strings.HasPrefix(line, "remote:"):
 			fromServer = append(fromServer, i)

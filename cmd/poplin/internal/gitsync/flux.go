@@ -90,7 +90,7 @@ func (f *fluxSource) update(ctx context.Context, from position) error {
 	if err != nil {
 		return err
 	}
-	if pinned := f.registry.reference.Identifier(); manifestDigest.MatchString(pinned) {
+	if pinned := f.registry.reference.Identifier(); manifestDigest().MatchString(pinned) {
 		digest = pinned
 	}
 	if digest != f.offer.digest {

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // The clone and its only reference. Hosts have these names on disk.
@@ -38,9 +38,9 @@ type gitSource struct {
 	deepen  bool // the next fetch asks for all history that the source has
 }
 
-var commitID = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
+var commitID = text.Pattern(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 
-func isCommit(text string) bool { return commitID.MatchString(text) }
+func isCommit(text string) bool { return commitID().MatchString(text) }
 
 // git returns a command that works on the clone.
 func (g *gitSource) git(args ...string) command {
@@ -109,7 +109,7 @@ func (g *gitSource) fetchTip(ctx context.Context) (string, error) {
 	}
 
 	stderr, err := g.download(ctx)
-	if err != nil && otherHash.MatchString(stderr) {
+	if err != nil && otherHash().MatchString(stderr) {
 		if err := g.changeHash(ctx); err != nil {
 			return "", err
 		}
@@ -148,7 +148,7 @@ func (g *gitSource) download(ctx context.Context) (string, error) {
 }
 
 // otherHash matches the errors of a fetch from a repository with another object format, in protocol 2 and 0.
-var otherHash = regexp.MustCompile(`mismatched algorithms: client|does not support this repository's object format`)
+var otherHash = text.Pattern(`mismatched algorithms: client|does not support this repository's object format`)
 
 // changeHash replaces the clone by an empty one with the other object format.
 func (g *gitSource) changeHash(ctx context.Context) error {

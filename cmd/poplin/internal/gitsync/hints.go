@@ -1,11 +1,11 @@
 package gitsync
 
 import (
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 )
 
 // revisionLabel matches a commit or a digest, in full or abbreviated.
-var revisionLabel = regexp.MustCompile(`^(sha256:[0-9a-f]{12,64}|[0-9a-f]{7,64})$`)
+var revisionLabel = text.Pattern(`^(sha256:[0-9a-f]{12,64}|[0-9a-f]{7,64})$`)
 
 // hintLimiter decides which hints cause a fetch, and when. Only fetches that find nothing new count
 // against the limit, so real pushes are never delayed by each other.
@@ -30,7 +30,7 @@ type hintLimiter struct {
 // admit reports whether a hint names a revision that was neither fetched nor asked for lately.
 func (h *hintLimiter) admit(hint string, now time.Time) bool {
 	hint = hint[strings.LastIndexByte(hint, '@')+1:] // a peer with a plain clone adds its branch
-	if !revisionLabel.MatchString(hint) {
+	if !revisionLabel().MatchString(hint) {
 		return false
 	}
 	if at, ok := h.seen[syncstate.Label(hint)]; ok && now.Sub(at) < hintMemory {

@@ -6,11 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // scratchPattern names the temporary directories of an agent. They are in its own directory, where
@@ -28,8 +28,8 @@ func removeScratch(dir string) error {
 
 var (
 	// temporaryName matches the locks and temporary files of git. Nothing but a running fetch needs a .keep file in the clone.
-	temporaryName = regexp.MustCompile(`^(tmp_|\.tmp-|shallow_)|\.(lock|keep|temp|new|pid)$`)
-	looseObject   = regexp.MustCompile(`/objects/[0-9a-f]{2}/[0-9a-f]+$`)
+	temporaryName = text.Pattern(`^(tmp_|\.tmp-|shallow_)|\.(lock|keep|temp|new|pid)$`)
+	looseObject   = text.Pattern(`/objects/[0-9a-f]{2}/[0-9a-f]+$`)
 )
 
 // pruneLimit bounds the time for which a sweep delays the end of the agent.
@@ -48,9 +48,9 @@ func (g *gitSource) sweep(ctx context.Context, since time.Time) bool {
 		}
 
 		pack, isPack := strings.CutSuffix(file, ".pack")
-		if temporaryName.MatchString(entry.Name()) || isPack && !durable.HasEntry(pack+".idx") {
+		if temporaryName().MatchString(entry.Name()) || isPack && !durable.HasEntry(pack+".idx") {
 			unlocked = os.RemoveAll(file) == nil && strings.HasSuffix(file, ".lock") || unlocked
-		} else if !unpacked && looseObject.MatchString(file) {
+		} else if !unpacked && looseObject().MatchString(file) {
 			info, err := entry.Info()
 			unpacked = err == nil && info.ModTime().After(since)
 		}

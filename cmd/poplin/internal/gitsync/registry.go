@@ -9,12 +9,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"regexp"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 		"application/vnd.docker.distribution.manifest.v2+json,application/vnd.docker.distribution.manifest.list.v2+json"
 )
 
-var manifestDigest = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
+var manifestDigest = text.Pattern(`^sha256:[0-9a-f]{64}$`)
 
 // registry reads from one repository of an OCI registry.
 type registry struct {
@@ -52,7 +53,7 @@ func (r *registry) resolve(ctx context.Context, tag string) (string, error) {
 		}
 		return nil
 	})
-	if err != nil || manifestDigest.MatchString(digest) {
+	if err != nil || manifestDigest().MatchString(digest) {
 		return digest, err
 	}
 
@@ -69,7 +70,7 @@ func (r *registry) read(ctx context.Context, kind, digest string) ([]byte, error
 
 // download writes the content that has a digest to w. After an error, w may have other content.
 func (r *registry) download(ctx context.Context, kind, digest string, limit int64, w io.Writer) error {
-	if !manifestDigest.MatchString(digest) {
+	if !manifestDigest().MatchString(digest) {
 		return fmt.Errorf("registry: %.80q is not a SHA-256 digest", digest)
 	}
 

@@ -6,10 +6,11 @@ import (
 	"errors"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // remote is the URL of a source, with its credentials split off.
@@ -26,7 +27,7 @@ var errURL = errors.New("the URL must have one of the forms USER@HOST:PATH, ssh:
 	"special characters in credentials must be percent-encoded")
 
 // scpLike matches [USER@]HOST:PATH. A path with an @ is more likely the rest of USER:PASSWORD@HOST.
-var scpLike = regexp.MustCompile(`^(?:(\w[^@:/]*)@)?(?:\[([0-9a-fA-F:.]+)\]|(\w[\w.-]*)):[^:@][^@]*$`)
+var scpLike = text.Pattern(`^(?:(\w[^@:/]*)@)?(?:\[([0-9a-fA-F:.]+)\]|(\w[\w.-]*)):[^:@][^@]*$`)
 
 func parseRemote(text string) (remote, error) {
 	if strings.ContainsFunc(text, unicode.IsControl) {
@@ -39,7 +40,7 @@ func parseRemote(text string) (remote, error) {
 		return parseURL(text)
 	}
 
-	match := scpLike.FindStringSubmatch(text)
+	match := scpLike().FindStringSubmatch(text)
 	if match == nil {
 		return remote{}, errURL
 	}
@@ -99,11 +100,11 @@ func (r remote) basicAuth() string {
 const minToken = 16
 
 // urlPassword matches the credentials in any URL, such as that of a proxy.
-var urlPassword = regexp.MustCompile(`://[^/\s:@]*:[^/\s]*@`)
+var urlPassword = text.Pattern(`://[^/\s:@]*:[^/\s]*@`)
 
 // redact removes credentials from the output of a program, which may quote what a server sent.
 func (r remote) redact(text string) string {
-	text = urlPassword.ReplaceAllString(text, "://")
+	text = urlPassword().ReplaceAllString(text, "://")
 	if r.credentials == nil {
 		return text
 	}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -98,7 +97,7 @@ func (s *Settings) files() map[string]*string {
 }
 
 // badBranch matches what git-check-ref-format(1) forbids, and names that look like options.
-var badBranch = regexp.MustCompile(`^[-/.]|[/.]$|\.\.|//|/\.|@\{|\.lock(/|$)|[\x00-\x20\x7f~^:?*\[\\]`)
+var badBranch = text.Pattern(`^[-/.]|[/.]$|\.\.|//|/\.|@\{|\.lock(/|$)|[\x00-\x20\x7f~^:?*\[\\]`)
 
 // Check returns an error if the settings are incomplete or contradict each other.
 func (s Settings) Check() error {
@@ -110,7 +109,7 @@ func (s Settings) Check() error {
 	switch {
 	case !utf8.ValidString(s.URL + " " + s.Branch + " " + s.Path): // JSON would save other names
 		return errors.New("the URL, --branch and --path must be UTF-8; rename the branch or directory")
-	case badBranch.MatchString(s.Branch):
+	case badBranch().MatchString(s.Branch):
 		return fmt.Errorf("--branch: %q is not the name of a branch", s.Branch)
 	case !filepath.IsLocal(s.subdirectory()) || strings.ContainsAny(s.Path, "\x00\n"):
 		return fmt.Errorf("--path: %q is not a relative path inside the source", s.Path)

@@ -9,17 +9,17 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync/cosign"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // signerLine matches a line of a file of allowed signers.
-var signerLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s].*[ \t](ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
+var signerLine = text.Pattern(`(?m)^[ \t]*[^#\s].*[ \t](ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
 
 func (s *Setup) settingsDir() string { return filepath.Dir(s.SettingsFile) }
 func (s *Setup) stagedDir() string   { return s.settingsDir() + ".new" }
@@ -81,7 +81,7 @@ func (s *Setup) stage(ctx context.Context) error {
 func checkKeys(name, file string, content []byte) error {
 	switch name {
 	case sshSignersFile:
-		if !signerLine.Match(content) {
+		if !signerLine().Match(content) {
 			return fmt.Errorf("--ssh-signers: %s has no line such as \"ada@example.com ssh-ed25519 AAAA…\"", file)
 		}
 	case cosignKeysFile:

@@ -5,15 +5,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // The status lines of gpg (doc/DETAILS of GnuPG) for a correct signature by a key that no longer counts.
 var (
-	revokedKey = regexp.MustCompile(`(?m)^\[GNUPG:\] (REVKEYSIG|KEYREVOKED)`)
-	expiredKey = regexp.MustCompile(`(?m)^\[GNUPG:\] EXPKEYSIG (\w+)`)
+	revokedKey = text.Pattern(`(?m)^\[GNUPG:\] (REVKEYSIG|KEYREVOKED)`)
+	expiredKey = text.Pattern(`(?m)^\[GNUPG:\] EXPKEYSIG (\w+)`)
 )
 
 // checkSignature refuses a commit that none of the signers has signed. A key that expires does not
@@ -39,10 +40,10 @@ func (g *gitSource) checkSignature(ctx context.Context, commit string, keys sign
 	// git accepts an expired key of gpg since 2.54, so its exit code is not enough.
 	current, extended := retireSigners(keys.ssh, time.Now())
 	status, err := v.run(ctx, current, "--raw")
-	switch expired := expiredKey.FindStringSubmatch(status); {
+	switch expired := expiredKey().FindStringSubmatch(status); {
 	case err != nil && exitCode(err) <= 0:
 		return err
-	case revokedKey.MatchString(status):
+	case revokedKey().MatchString(status):
 		return refuse(commit, "it is signed by a key that is revoked in "+g.settings.GPGKeys, signAgain)
 	case expired != nil && installed:
 		return nil
@@ -101,7 +102,7 @@ var (
 	// rewording replaces the words of ssh-keygen for an unknown key, which read as if it were trusted.
 	rewording = strings.NewReplacer(`Good "git" signature with `, "it is signed by the ", "No principal matched.", "")
 	// malformedSigner matches the message of ssh-keygen about a line of allowed signers that it cannot parse.
-	malformedSigner = regexp.MustCompile(`:(\d+): (bad options|invalid (key|line|options)|missing key)`)
+	malformedSigner = text.Pattern(`:(\d+): (bad options|invalid (key|line|options)|missing key)`)
 )
 
 // explain returns the refusal of a commit that has failed the check. It adds what gpg or ssh-keygen has
@@ -130,7 +131,7 @@ func (v verifier) explain(ctx context.Context, sshSigners string) error {
 		reason += " (" + details + ")"
 	}
 
-	if line := malformedSigner.FindStringSubmatch(output); line != nil {
+	if line := malformedSigner().FindStringSubmatch(output); line != nil {
 		return refuse(v.commit, reason, "correct line "+line[1]+" of "+s.SSHSigners+
 			` on each host; the format is: ada@example.com [valid-before="YYYYMMDD"] ssh-ed25519 AAAA…`)
 	}

@@ -6,9 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // signers is the decoded content of the files of trusted keys.
@@ -58,14 +59,14 @@ func readSSHSigners(file string) (string, error) {
 }
 
 // validBefore matches a line of allowed signers with that option: the text before the time, its digits, its zone, and the rest.
-var validBefore = regexp.MustCompile(`^(.*?[\s,](?i:valid-before)=")(\d{8}|\d{12}|\d{14})((?i:Z|UTC)?)(".*\sAAAA.*\n?)$`)
+var validBefore = text.Pattern(`^(.*?[\s,](?i:valid-before)=")(\d{8}|\d{12}|\d{14})((?i:Z|UTC)?)(".*\sAAAA.*\n?)$`)
 
 // retireSigners applies valid-before with the clock of this host. git compares it with the date of
 // a commit, which the holder of the key chooses. current lacks the retired keys, and in extended they are valid again.
 func retireSigners(list string, now time.Time) (current, extended string) {
 	var kept, all strings.Builder
 	for line := range strings.Lines(list) {
-		match := validBefore.FindStringSubmatch(line)
+		match := validBefore().FindStringSubmatch(line)
 		if match == nil || !now.After(parseSignerTime(match[2], match[3] != "")) {
 			kept.WriteString(line)
 			all.WriteString(line)

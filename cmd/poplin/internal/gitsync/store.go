@@ -73,7 +73,7 @@ func (s *store) linkedID() string {
 	}
 
 	content, _ := os.ReadFile(filepath.Join(s.dir, syncstate.Link, revisionFile))
-	if id := strings.TrimSpace(string(content)); revisionLabel.MatchString(id) {
+	if id := strings.TrimSpace(string(content)); revisionLabel().MatchString(id) {
 		return id
 	}
 	return ""

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -21,10 +20,10 @@ import (
 )
 
 // fileName matches compose.yaml, docker-compose.yml, compose.override.yaml, shop.compose.yml and the like.
-var fileName = regexp.MustCompile(`^(.*[._-])?compose([._-].*)?\.ya?ml$`)
+var fileName = text.Pattern(`^(.*[._-])?compose([._-].*)?\.ya?ml$`)
 
 // IsFileName reports whether a name is usual for a compose file.
-func IsFileName(name string) bool { return fileName.MatchString(name) }
+func IsFileName(name string) bool { return fileName().MatchString(name) }
 
 // Warnings returns a warning for each writable mount of a path in the checkout, in all compose files below root.
 // It skips what it cannot read: compose reports that itself. It also skips the paths in copied, from whose copies Projects run.
@@ -38,7 +37,7 @@ func Warnings(root string, copied ...string) schema.Diagnostics {
 			return fs.SkipDir
 		case entry.IsDir() && slices.Contains(copied, name):
 			return fs.SkipDir
-		case fileName.MatchString(entry.Name()) && !slices.Contains(copied, name):
+		case fileName().MatchString(entry.Name()) && !slices.Contains(copied, name):
 			c.checkFile(name)
 		}
 		return nil

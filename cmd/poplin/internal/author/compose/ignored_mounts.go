@@ -5,9 +5,10 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // maxSettings is the number of entries above which a directory counts as data or as source code.
@@ -15,14 +16,14 @@ const maxSettings = 100
 
 var (
 	// settingsName matches the paths of settings. Formats that also hold data or code need a telling name.
-	settingsName = regexp.MustCompile(`(?i)\.(ya?ml|toml|ini|conf|cnf|cfg|hcl|properties)$|Caddyfile$|` +
+	settingsName = text.Pattern(`(?i)\.(ya?ml|toml|ini|conf|cnf|cfg|hcl|properties)$|Caddyfile$|` +
 		`(conf|settings).*\.(json|xml|php|py|js)$`)
 	// envName matches .env, db.env and .env.production.
-	envName = regexp.MustCompile(`\.env(\.\w+)?$`)
+	envName = text.Pattern(`\.env(\.\w+)?$`)
 )
 
 // IsSettingsName reports whether a path is usual for a file of settings.
-func IsSettingsName(name string) bool { return settingsName.MatchString(name) }
+func IsSettingsName(name string) bool { return settingsName().MatchString(name) }
 
 // bindMount is a mount of a path in the Project's directory.
 type bindMount struct {
@@ -80,7 +81,7 @@ func (c *projectChecker) bindMounts() (mounts []bindMount) {
 
 // isPrivate reports whether a file is an env file, a secret, decrypted or a file of the host. Those are meant to stay out of git.
 func (c *projectChecker) isPrivate(name string) bool {
-	return envName.MatchString(name) || slices.Contains(c.secrets, name) || c.decrypted[name] != "" ||
+	return envName().MatchString(name) || slices.Contains(c.secrets, name) || c.decrypted[name] != "" ||
 		slices.Contains(c.project.Secrets.HostFiles, name)
 }
 
@@ -89,7 +90,7 @@ func (c *projectChecker) isPrivate(name string) bool {
 func (m bindMount) settings(tree fs.FS, isWritten bool) []string {
 	// A fresh clone lacks an ignored file, so there only its name tells.
 	info, err := fs.Stat(tree, m.name)
-	if (err == nil && info.Mode().IsRegular()) || (err != nil && settingsName.MatchString(m.name)) {
+	if (err == nil && info.Mode().IsRegular()) || (err != nil && settingsName().MatchString(m.name)) {
 		return []string{m.name}
 	}
 
@@ -105,7 +106,7 @@ func (m bindMount) settings(tree fs.FS, isWritten bool) []string {
 			isData = true
 			return fs.SkipAll
 		case entry.IsDir() || strings.HasPrefix(entry.Name(), "."):
-		case settingsName.MatchString(name) || (!isWritten && strings.HasPrefix(m.target, "/etc/")):
+		case settingsName().MatchString(name) || (!isWritten && strings.HasPrefix(m.target, "/etc/")):
 			found = append(found, name)
 		case isWritten:
 			isData = true

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -340,7 +339,7 @@ func portNumber(text string) uint16 {
 // IsDocument reports whether a file seems to have documents, unlike a compose file or the settings of a program.
 func IsDocument(f schema.File) bool {
 	content := text.Decode(f.Content)
-	return documentVersion.Match(content) || documentKind.Match(content)
+	return documentVersion().Match(content) || documentKind().Match(content)
 }
 
-var documentKind = regexp.MustCompile(`(?m)^kind: *["']?[A-Z]`)
+var documentKind = text.Pattern(`(?m)^kind: *["']?[A-Z]`)

@@ -1,18 +1,18 @@
 package compose
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // defaultProfile is the profile that an empty COMPOSE_PROFILES selects. It is not valid in spec.profiles.
 const defaultProfile = ""
 
 // notProfileName matches what spec.profiles cannot have.
-var notProfileName = regexp.MustCompile(`^$|^-|[^-.\w]`)
+var notProfileName = text.Pattern(`^$|^-|[^-.\w]`)
 
 // splitProfiles reads COMPOSE_PROFILES as compose does.
 func splitProfiles(value string) []string {
@@ -47,7 +47,7 @@ func (c *projectChecker) projectProfiles() []string {
 	switch {
 	case !c.model.IsPartial:
 		return names
-	case slices.ContainsFunc(c.profiles, notProfileName.MatchString): // such as "*", which may enable services of the unread file
+	case slices.ContainsFunc(c.profiles, notProfileName().MatchString): // such as "*", which may enable services of the unread file
 		return nil
 	}
 	return slices.Clone(c.profiles)

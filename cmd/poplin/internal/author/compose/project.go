@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -119,7 +118,7 @@ func (c *projectChecker) checkIgnored(read []schema.File) {
 	for _, f := range read {
 		switch {
 		case !strings.HasPrefix(f.Path, folder):
-		case documentVersion.Match(f.Content):
+		case documentVersion().Match(f.Content):
 			holdsDocuments = true
 		default:
 			others = append(others, f.Path)
@@ -133,14 +132,14 @@ func (c *projectChecker) checkIgnored(read []schema.File) {
 
 	// A line for the whole folder would remove its documents.
 	for _, name := range others {
-		if fileName.MatchString(path.Base(name)) || slices.Contains(c.project.Files, strings.TrimPrefix(name, folder)) {
+		if fileName().MatchString(path.Base(name)) || slices.Contains(c.project.Files, strings.TrimPrefix(name, folder)) {
 			c.refuse(c.field("spec.path"), message, name, escapePattern.Replace(name))
 		}
 	}
 }
 
 // documentVersion matches the apiVersion of a document, but not that of Grafana's settings, which is a number.
-var documentVersion = regexp.MustCompile(`apiVersion"?: *["']?[a-z]`)
+var documentVersion = text.Pattern(`apiVersion"?: *["']?[a-z]`)
 
 const isOmitted = "git ignores it or has it in a submodule, so hosts do not get it"
 

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,12 +19,12 @@ import (
 
 var (
 	// databaseFile matches the file of a database. If the file marks a database's directory, the group is that directory.
-	databaseFile = regexp.MustCompile(`\.(db|sqlite3?|rdb|aof)(-wal|-shm|-journal)?$|^(.+)/(PG_VERSION|ibdata1|WiredTiger)$`)
+	databaseFile = text.Pattern(`\.(db|sqlite3?|rdb|aof)(-wal|-shm|-journal)?$|^(.+)/(PG_VERSION|ibdata1|WiredTiger)$`)
 	// dataDirectory matches the names of directories whose files are data, even if their names are usual for settings.
-	dataDirectory = regexp.MustCompile(`(?i)data|storage|uploads|^db$`)
+	dataDirectory = text.Pattern(`(?i)data|storage|uploads|^db$`)
 	// settingsDirectory matches conf and conf.d. Many images keep their data in a directory named config.
-	settingsDirectory = regexp.MustCompile(`^conf$|\.d$`)
-	codeName          = regexp.MustCompile(`\.(sh|py|[jt]sx?|vue|php|rb|go|rs|java|cs|html?|css|template)$`)
+	settingsDirectory = text.Pattern(`^conf$|\.d$`)
+	codeName          = text.Pattern(`\.(sh|py|[jt]sx?|vue|php|rb|go|rs|java|cs|html?|css|template)$`)
 )
 
 // keepData has git ignore what containers write. It returns those paths, relative to the project.
@@ -65,7 +64,7 @@ func (w *siteWriter) isData(ctx context.Context, l location, name string) bool {
 
 	// A web server often reads the data that another service writes, and many programs keep their settings among their data.
 	inputs := slices.DeleteFunc(slices.Clone(w.outline.ReadOnly), func(other string) bool {
-		return other == name || (dataDirectory.MatchString(path.Base(name)) && isInside(other))
+		return other == name || (dataDirectory().MatchString(path.Base(name)) && isInside(other))
 	})
 
 	switch {
@@ -79,22 +78,22 @@ func (w *siteWriter) isData(ctx context.Context, l location, name string) bool {
 	switch {
 	case err != nil || !info.IsDir():
 		return !isSourceName(name)
-	case dataDirectory.MatchString(path.Base(name)):
+	case dataDirectory().MatchString(path.Base(name)):
 		return true
-	case settingsDirectory.MatchString(path.Base(name)) || l.has(path.Join(name, "index.html")):
+	case settingsDirectory().MatchString(path.Base(name)) || l.has(path.Join(name, "index.html")):
 		return false
 	}
 
 	files := filesBelow(filepath.Join(l.dir, name))
 	isBuilt := slices.ContainsFunc(slices.Concat(w.outline.Builds, inputs), func(dir string) bool { return isAtOrBelow(name, dir) })
-	if isBuilt && slices.ContainsFunc(files, codeName.MatchString) {
+	if isBuilt && slices.ContainsFunc(files, codeName().MatchString) {
 		return false
 	}
 	return len(files) == 0 || len(lists.Filter(files, compose.IsSettingsName)) < len(files)
 }
 
 func isSourceName(name string) bool {
-	return compose.IsSettingsName(name) || codeName.MatchString(name)
+	return compose.IsSettingsName(name) || codeName().MatchString(name)
 }
 
 func isAtOrBelow(name, dir string) bool { return dir == "." || strings.HasPrefix(name+"/", dir+"/") }
@@ -138,7 +137,7 @@ func (l location) databasesBelow(ctx context.Context, dir string) (names []strin
 	committed := l.git(ctx, dir, "ls-tree", "-rz", "--name-only", "HEAD")
 
 	for _, name := range l.git(ctx, dir, "ls-files", "-z", "--cached", "--others", "--exclude-standard") {
-		switch match := databaseFile.FindStringSubmatch(name); {
+		switch match := databaseFile().FindStringSubmatch(name); {
 		case match == nil || slices.Contains(committed, name):
 		case match[3] != "":
 			names = append(names, match[3])

@@ -10,6 +10,8 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // scalar is a value in a compose file.
@@ -38,7 +40,7 @@ func scalarsOf(content []byte) (found []scalar, err error) {
 				add(scalar{node: child, key: previous})
 			}
 			previous = child.Value
-			client = cmp.Or(clientName.FindString(child.Value), client)
+			client = cmp.Or(clientName().FindString(child.Value), client)
 		}
 	}
 
@@ -50,13 +52,13 @@ func scalarsOf(content []byte) (found []scalar, err error) {
 }
 
 var (
-	assignment = regexp.MustCompile(`^(-{0,2}[\w.-]+)=`)
-	clientName = regexp.MustCompile(`^(mysql|mariadb|redis-cli|valkey-cli)`)
+	assignment = text.Pattern(`^(-{0,2}[\w.-]+)=`)
+	clientName = text.Pattern(`^(mysql|mariadb|redis-cli|valkey-cli)`)
 )
 
 // split returns the name that describes a value, and the text before the value in an element such as NAME=VALUE.
 func (s scalar) split() (name, head, value string) {
-	match := assignment.FindStringSubmatch(s.node.Value)
+	match := assignment().FindStringSubmatch(s.node.Value)
 
 	switch {
 	case !s.isElement && s.key == "key" || s.key == "secrets": // these name something else
@@ -101,14 +103,14 @@ type extractor struct {
 }
 
 var (
-	variableName = regexp.MustCompile(`\$\{?([A-Za-z_]\w*)`)
-	notInName    = regexp.MustCompile(`\W+`)
+	variableName = text.Pattern(`\$\{?([A-Za-z_]\w*)`)
+	notInName    = text.Pattern(`\W+`)
 )
 
 // learnNames records the names that a file uses. It must see all files before a password moves.
 func (e *extractor) learnNames(scalars []scalar) {
 	for _, s := range scalars {
-		for _, match := range variableName.FindAllStringSubmatch(s.node.Value, -1) {
+		for _, match := range variableName().FindAllStringSubmatch(s.node.Value, -1) {
 			e.mentioned[match[1]] = true
 		}
 
@@ -139,7 +141,7 @@ func (e *extractor) isPassword(name, value string) bool {
 }
 
 func isLiteral(text string) bool {
-	return !variableName.MatchString(strings.ReplaceAll(text, "$$", ""))
+	return !variableName().MatchString(strings.ReplaceAll(text, "$$", ""))
 }
 
 func unescape(text string) string { return strings.ReplaceAll(text, "$$", "$") }
@@ -154,7 +156,7 @@ func (e *extractor) move(name, password string) string {
 		return reference
 	}
 
-	base := strings.Trim(notInName.ReplaceAllString(strings.ToUpper(name), "_"), "_")
+	base := strings.Trim(notInName().ReplaceAllString(strings.ToUpper(name), "_"), "_")
 	if base == "" || base[0] <= '9' {
 		base = strings.TrimSuffix("PASSWORD_"+base, "_")
 	}
@@ -178,18 +180,18 @@ func (e *extractor) referenceTo(password string) string {
 
 // These expressions find the parts of a value. The first group of each is a name, and the last one a possible password.
 var (
-	inURL     = regexp.MustCompile(`(\w*)://(?:\$\{[^}]*\}|[^\s:/@])*:([^\s/]+)@`)
-	inOptions = regexp.MustCompile(`(?:^|[\s"';&?])(--[\w-]+ +|[\w.-]+=)("[^"]+"|'[^']+'|[^\s;&"'-][^\s;&"']*)`)
+	inURL     = text.Pattern(`(\w*)://(?:\$\{[^}]*\}|[^\s:/@])*:([^\s/]+)@`)
+	inOptions = text.Pattern(`(?:^|[\s"';&?])(--[\w-]+ +|[\w.-]+=)("[^"]+"|'[^']+'|[^\s;&"'-][^\s;&"']*)`)
 	// inConnection matches a field of a connection string, which can have spaces.
-	inConnection = regexp.MustCompile(`;(\w+=)([^;"'\n]+)`)
+	inConnection = text.Pattern(`;(\w+=)([^;"'\n]+)`)
 	// inSettings matches a field of JSON or YAML.
-	inSettings = regexp.MustCompile(`(?m)(?:^ *|")([\w.-]+)(?:": *|: +)("[^"\n]+"|'[^'\n]+'|[^\s"'{\[|>]\S*$)`)
+	inSettings = text.Pattern(`(?m)(?:^ *|")([\w.-]+)(?:": *|: +)("[^"\n]+"|'[^'\n]+'|[^\s"'{\[|>]\S*$)`)
 	// inSubscript matches an assignment of Ruby, PHP or Python, as in config['password'] = "PASSWORD".
-	inSubscript = regexp.MustCompile(`\[['"](\w+)['"]\] *= *("[^"\n]+"|'[^'\n]+')`)
+	inSubscript = text.Pattern(`\[['"](\w+)['"]\] *= *("[^"\n]+"|'[^'\n]+')`)
 	// inClient matches the short options of the clients of MySQL and Redis.
-	inClient = regexp.MustCompile(`\b((?:mysql|mariadb)[\w-]*\s(?:[^;&|\n]*?\s)?-p|(?:redis|valkey)-cli\s(?:[^;&|\n]*?\s)?-a +)` +
+	inClient = text.Pattern(`\b((?:mysql|mariadb)[\w-]*\s(?:[^;&|\n]*?\s)?-p|(?:redis|valkey)-cli\s(?:[^;&|\n]*?\s)?-a +)` +
 		`("[^"]+"|'[^']+'|[^\s;&"']+)`)
-	inDefault = regexp.MustCompile(`\$\{(\w+):?-((?:[^${}]|\$\$)+)\}`)
+	inDefault = text.Pattern(`\$\{(\w+):?-((?:[^${}]|\$\$)+)\}`)
 )
 
 // rewrite returns a value without its passwords. ok is false if one stays.
@@ -203,9 +205,9 @@ func (e *extractor) rewrite(s scalar) (text string, ok bool) {
 		return head + e.move(name, unescape(value)), true
 	}
 
-	value = e.replaceParts(value, inURL, func(scheme string) string { return scheme + "_password" })
-	value = e.replaceParts(value, inClient, func(string) string { return "password" })
-	for _, form := range []*regexp.Regexp{inConnection, inOptions, inSettings, inSubscript} {
+	value = e.replaceParts(value, inURL(), func(scheme string) string { return scheme + "_password" })
+	value = e.replaceParts(value, inClient(), func(string) string { return "password" })
+	for _, form := range []*regexp.Regexp{inConnection(), inOptions(), inSettings(), inSubscript()} {
 		value = e.replaceParts(value, form, func(option string) string { return strings.TrimRight(option, " =") })
 	}
 	value = e.replaceRepeated(value)
@@ -224,7 +226,7 @@ func (e *extractor) rewrite(s scalar) (text string, ok bool) {
 func (e *extractor) replaceParts(value string, form *regexp.Regexp, nameOf func(string) string) string {
 	for _, at := range slices.Backward(form.FindAllStringSubmatchIndex(value, -1)) {
 		name, start, end := nameOf(value[at[2]:at[3]]), at[4], at[5]
-		if form != inURL && strings.ContainsAny(value[start:start+1], `"'`) {
+		if form != inURL() && strings.ContainsAny(value[start:start+1], `"'`) {
 			start++
 			end--
 		}
@@ -255,8 +257,8 @@ func (e *extractor) replaceRepeated(value string) string {
 
 // replaceDefaults turns ${NAME:-PASSWORD} into ${NAME}, so that no host runs with the password of a laptop unnoticed.
 func (e *extractor) replaceDefaults(owner, value string) string {
-	return inDefault.ReplaceAllStringFunc(value, func(whole string) string {
-		match := inDefault.FindStringSubmatch(whole)
+	return inDefault().ReplaceAllStringFunc(value, func(whole string) string {
+		match := inDefault().FindStringSubmatch(whole)
 		v := variable{match[1], unescape(match[2])}
 
 		makesPassword := e.isPassword(owner, strings.Replace(value, whole, match[2], 1)) && !e.isPassword(owner, value)
@@ -273,7 +275,7 @@ func (e *extractor) replaceDefaults(owner, value string) string {
 }
 
 // inComment matches a variable that is commented out.
-var inComment = regexp.MustCompile(
+var inComment = text.Pattern(
 	`(?m)^[ \t]*#[ \t#-]*["']?([A-Z][A-Z0-9_]*|\w+[_.][\w.]+)(?:: +|=)["']?([^\s"']+)["']?[ \t]*(?: #.*)?\r?$`)
 
 // rewriteFile returns a file without its passwords, and the places of those that stay.
@@ -292,7 +294,7 @@ func (e *extractor) rewriteFile(content []byte, scalars []scalar) (edited []byte
 			edited = replaceScalar(edited, s.node, values[i])
 		}
 	}
-	return []byte(e.replaceParts(string(edited), inComment, func(name string) string { return name })), stuck
+	return []byte(e.replaceParts(string(edited), inComment(), func(name string) string { return name })), stuck
 }
 
 // describe returns the line and the name of a value.

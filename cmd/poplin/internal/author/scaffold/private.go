@@ -5,7 +5,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,7 +19,7 @@ import (
 // This file finds the passwords that are in other files than the compose files.
 
 // privateKey matches a key in PEM that is a part of the file itself, unlike one that a program quotes.
-var privateKey = regexp.MustCompile(`(?m)^-----BEGIN [A-Z ]*PRIVATE KEY-----`)
+var privateKey = text.Pattern(`(?m)^-----BEGIN [A-Z ]*PRIVATE KEY-----`)
 
 // readPlain returns the text of a file. It is empty for one that is missing, encrypted, or too large for settings.
 func readPlain(file string) string {
@@ -50,23 +49,23 @@ func (w *siteWriter) passwordNames(file string) []string {
 
 var (
 	// Settings have many fields named key or token, so only these names count there.
-	secretSetting = regexp.MustCompile(`(?i)(password|passwd|secret|secret_?key)$`)
+	secretSetting = text.Pattern(`(?i)(password|passwd|secret|secret_?key)$`)
 	// reference matches the values with which settings refer to others, and the start of a list or a map.
-	reference = regexp.MustCompile(`^[!%<{\[|>*&#]|\(`)
+	reference = text.Pattern(`^[!%<{\[|>*&#]|\(`)
 )
 
 // hasSecret reports whether a file has a private key, or is an env file or a file of settings with a password.
 func hasSecret(name, content string) bool {
 	switch {
-	case privateKey.MatchString(content):
+	case privateKey().MatchString(content):
 		return true
 	case secrets.IsEnvName(name):
 		return len(passwordsIn(content)) > 0
 	}
 
-	return compose.IsSettingsName(name) && !codeName.MatchString(name) &&
+	return compose.IsSettingsName(name) && !codeName().MatchString(name) &&
 		slices.ContainsFunc(passwordsIn(content), func(a deployer.Assignment) bool {
-			return secretSetting.MatchString(a.Name) && !reference.MatchString(a.Value)
+			return secretSetting().MatchString(a.Name) && !reference().MatchString(a.Value)
 		})
 }
 
@@ -91,7 +90,7 @@ func (w *siteWriter) mountedSecrets(ctx context.Context, l location, data []stri
 		}
 
 		content := readPlain(filepath.Join(l.dir, name))
-		isSecret := hasSecret(name, content) || (isKnown(content) && !codeName.MatchString(name))
+		isSecret := hasSecret(name, content) || (isKnown(content) && !codeName().MatchString(name))
 		if isSecret && (w.projectAt(l) == nil || !l.lists(ctx, name)) {
 			found = append(found, name)
 		}

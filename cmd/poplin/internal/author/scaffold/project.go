@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // composeFolder is where copies of compose files go.
@@ -111,12 +111,12 @@ func (w *siteWriter) readOutline(ctx context.Context, dir string, p schema.Proje
 	return errors.Join(failures...)
 }
 
-var notInComposeName = regexp.MustCompile(`[^a-z0-9_-]`)
+var notInComposeName = text.Pattern(`[^a-z0-9_-]`)
 
 // nameProject chooses the name that compose would, so that a host that has run the project finds its volumes.
 func (w *siteWriter) nameProject(l location) {
 	name := cmp.Or(w.outline.Name, filepath.Base(l.dir))
-	name = strings.TrimLeft(notInComposeName.ReplaceAllString(strings.ToLower(name), ""), "_-")
+	name = strings.TrimLeft(notInComposeName().ReplaceAllString(strings.ToLower(name), ""), "_-")
 	name = cmp.Or(w.Project, name, labelOf(w.Host))
 
 	w.project.Meta.Name = schema.Name{Namespace: "default", Name: labelOf(name)}

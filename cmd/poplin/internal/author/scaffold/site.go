@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Site is a web site that a service of a compose project serves. Host is required. Without Compose, the site must exist
@@ -121,7 +121,7 @@ func (w *siteWriter) need(format string, args ...any) {
 	w.missing = append(w.missing, fmt.Errorf(format, args...))
 }
 
-var userName = regexp.MustCompile(`^\w[\w.@+-]*$`)
+var userName = text.Pattern(`^\w[\w.@+-]*$`)
 
 func (w *siteWriter) checkNames() error {
 	host, err := idna.Lookup.ToASCII(strings.TrimSuffix(w.Host, "."))
@@ -131,7 +131,7 @@ func (w *siteWriter) checkNames() error {
 	w.Host = host
 
 	for _, user := range w.Users {
-		if !userName.MatchString(user) {
+		if !userName().MatchString(user) {
 			return fmt.Errorf("--user %q: letters, digits and . _ @ + - are allowed; repeat the flag for several users", user)
 		}
 	}
@@ -288,13 +288,13 @@ func (w *siteWriter) addSiteFile(name schema.Name) error {
 	return w.replace(w.siteFile(), open, []byte(restricted+secret))
 }
 
-var notInLabel = regexp.MustCompile(`[^a-z0-9-]`)
+var notInLabel = text.Pattern(`[^a-z0-9-]`)
 
 // labelOf turns a text into a name that every kind of document may have (RFC 1035).
 func labelOf(text string) string {
 	const maxLabel = 63
 
-	label := strings.Trim(notInLabel.ReplaceAllString(strings.ToLower(text), "-"), "-")
+	label := strings.Trim(notInLabel().ReplaceAllString(strings.ToLower(text), "-"), "-")
 	if label == "" || label[0] <= '9' {
 		label = strings.TrimSuffix("site-"+label, "-")
 	}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // addUsers adds the users to a site that has a password. It changes only the Secret, so the other documents may be anybody's work.
@@ -101,7 +101,7 @@ func (w *siteWriter) extendSecret(secret *schema.Secret) error {
 	return w.replace(file, former, []byte(content+strings.Join(lines[end:], "")))
 }
 
-var usersBlock = regexp.MustCompile(`^( +)auth: +\|[-+]?\s*(#.*\s*)?$`)
+var usersBlock = text.Pattern(`^( +)auth: +\|[-+]?\s*(#.*\s*)?$`)
 
 // endOfUsers returns the index of the line after the users of the document that begins at start, and their indentation.
 // The index is 0 if the document has no such block.
@@ -113,7 +113,7 @@ func endOfUsers(lines []string, start int) (end int, indent string) {
 		own := line[:len(line)-len(strings.TrimLeft(line, " "))]
 
 		switch {
-		case end == 0 && usersBlock.MatchString(line):
+		case end == 0 && usersBlock().MatchString(line):
 			keyIndent = own
 			indent = own + "  "
 			end = i + 1

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"io"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // This file edits YAML as text, so that comments, empty lines and the style of all other values stay.
@@ -29,7 +30,7 @@ func parseYAML(content []byte) (documents []*yaml.Node, err error) {
 }
 
 // properties matches the anchor and the tag at the start of a node.
-var properties = regexp.MustCompile(`^([&!]\S*\s+)*`)
+var properties = text.Pattern(`^([&!]\S*\s+)*`)
 
 // offsetOf returns where the value of a node starts.
 func offsetOf(content []byte, n *yaml.Node) int {
@@ -41,15 +42,15 @@ func offsetOf(content []byte, n *yaml.Node) int {
 		_, size := utf8.DecodeRune(rest)
 		rest = rest[size:]
 	}
-	return len(content) - len(rest) + len(properties.Find(rest))
+	return len(content) - len(rest) + len(properties().Find(rest))
 }
 
-var quoted = regexp.MustCompile(`^(?s:"(?:\\.|[^"\\])*"|'(?:''|[^'])*')`)
+var quoted = text.Pattern(`^(?s:"(?:\\.|[^"\\])*"|'(?:''|[^'])*')`)
 
 // replaceScalar gives a scalar another value. The caller must check the result.
 func replaceScalar(content []byte, n *yaml.Node, value string) []byte {
 	start := offsetOf(content, n)
-	end := start + len(quoted.Find(content[start:]))
+	end := start + len(quoted().Find(content[start:]))
 	if end > start {
 		return slices.Concat(content[:start], []byte(strconv.Quote(value)), content[end:])
 	}
@@ -74,13 +75,13 @@ func replaceScalar(content []byte, n *yaml.Node, value string) []byte {
 		end += gap + len(word)
 	}
 
-	if !isBlock || !slices.Equal(word.Split(n.Value, -1), word.Split(value, -1)) {
+	if !isBlock || !slices.Equal(word().Split(n.Value, -1), word().Split(value, -1)) {
 		block = []byte(strconv.Quote(value))
 	}
 	return slices.Concat(content[:start], block, content[end:])
 }
 
-var word = regexp.MustCompile(`\S+`)
+var word = text.Pattern(`\S+`)
 
 // prependToList adds an entry in flow style to the list below some keys, in the document whose first key is in a line.
 // It creates the keys that are missing. ok is false if the file has a form that needs a person, such as an anchor.

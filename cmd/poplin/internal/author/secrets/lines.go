@@ -2,20 +2,20 @@ package secrets
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/sops"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // sops reads each line of an env file as NAME=VALUE, and leaves the name readable. If a value has a second line with an equals sign,
 // as base64 does at its end, the start of that line becomes a name.
 
 var (
-	validName  = regexp.MustCompile(`^[\x{feff}\s]*(export\s+)?[\pL\pN_.\[\]-]+\s*$`)
-	base64Text = regexp.MustCompile(`^[A-Za-z0-9+/]+$`)
+	validName  = text.Pattern(`^[\x{feff}\s]*(export\s+)?[\pL\pN_.\[\]-]+\s*$`)
+	base64Text = text.Pattern(`^[A-Za-z0-9+/]+$`)
 )
 
 // wrapWidths are the lengths of the lines that openssl and base64 write.
@@ -33,7 +33,7 @@ func checkLines(plain []byte) error {
 
 	for i, line := range strings.Split(string(plain), "\n") {
 		name, _, isVariable := strings.Cut(strings.TrimSpace(line), "=")
-		if isVariable && !strings.HasPrefix(name, "#") && !validName.MatchString(name) {
+		if isVariable && !strings.HasPrefix(name, "#") && !validName().MatchString(name) {
 			return fmt.Errorf("line %d starts with no name, which sops would leave readable; write each value in one line", i+1)
 		}
 	}
@@ -43,7 +43,7 @@ func checkLines(plain []byte) error {
 // isEndOfBase64 reports whether a line that reads as NAME= or NAME== is base64 with its padding.
 func isEndOfBase64(a compose.Assignment) bool {
 	isPadded := strings.Trim(a.Value, "=") == "" && (len(a.Name)+1+len(a.Value))%4 == 0
-	return isPadded && base64Text.MatchString(a.Name) && a.Name != strings.ToUpper(a.Name)
+	return isPadded && base64Text().MatchString(a.Name) && a.Name != strings.ToUpper(a.Name)
 }
 
 // isRestOfValue guesses whether the name of an encrypted variable belongs to the value before it. It needs no key, because an
@@ -53,7 +53,7 @@ func isRestOfValue(entries []sops.Entry, i int) bool {
 	if e.IsComment || i == 0 || entries[i-1].Sealed == nil {
 		return false
 	}
-	if !validName.MatchString(e.Name) {
+	if !validName().MatchString(e.Name) {
 		return true
 	}
 
@@ -63,7 +63,7 @@ func isRestOfValue(entries []sops.Entry, i int) bool {
 	if e.Sealed != nil {
 		rest = len(e.Sealed.Data)
 	}
-	if !base64Text.MatchString(e.Name) || padding > 2 || rest < padding-1 || rest > padding+1 {
+	if !base64Text().MatchString(e.Name) || padding > 2 || rest < padding-1 || rest > padding+1 {
 		return false
 	}
 

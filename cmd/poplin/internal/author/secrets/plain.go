@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,12 +19,14 @@ import (
 
 var (
 	// envName matches the usual names of env files, and sampleName those whose values are placeholders.
-	envName    = regexp.MustCompile(`\.env$|(^|/)\.env[._-][^/]*$`)
-	sampleName = regexp.MustCompile(`(?i)(example|sample|template|dist|test|testing)(\.env)?$`)
+	envName    = text.Pattern(`\.env$|(^|/)\.env[._-][^/]*$`)
+	sampleName = text.Pattern(`(?i)(example|sample|template|dist|test|testing)(\.env)?$`)
 )
 
 // IsEnvName reports whether a path is usual for an env file that has real values.
-func IsEnvName(name string) bool { return envName.MatchString(name) && !sampleName.MatchString(name) }
+func IsEnvName(name string) bool {
+	return envName().MatchString(name) && !sampleName().MatchString(name)
+}
 
 // CheckPlain finds the passwords that a commit of the work tree, or of what is staged, would leave readable. It searches the files of
 // the Projects, and the env files beside them. This is a guess, so hosts never run it. No message has a value.
@@ -46,7 +47,7 @@ func CheckPlain(ctx context.Context, dir string, projects []*schema.Project, wor
 	// The other files count as a Project without a path, to which the annotations of all Projects apply.
 	others := &plainSearch{project: new(schema.Project), git: git, origins: map[string]string{}, reported: map[variable]bool{}}
 	for name := range git.committable {
-		if envName.MatchString(name) {
+		if envName().MatchString(name) {
 			others.origins[name] = name
 		}
 	}

@@ -127,7 +127,7 @@ func (u *updater) updateNodes() error {
 	answers := u.AskNodes(u.nodes())
 	for _, name := range slices.Sorted(maps.Keys(answers)) {
 		switch key := answers[name]; {
-		case !publicKey.MatchString(key):
+		case !publicKey().MatchString(key):
 			return fmt.Errorf("%s has answered with no key", name)
 		case keys[name] != "" && keys[name] != key:
 			u.revoked = append(u.revoked, recipient{"the former host " + name, keys[name]})

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,7 +16,7 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-var tooOld = regexp.MustCompile(`^sops 3\.\d\.`)
+var tooOld = text.Pattern(`^sops 3\.\d\.`)
 
 // errNoKey stands for a long message of sops.
 var errNoKey = errors.New("sops has no key that can read it")
@@ -26,7 +25,7 @@ var errNoKey = errors.New("sops has no key that can read it")
 func FindProgram() error {
 	// Releases before 3.8 do not know the flag, without which sops would ask GitHub.
 	version, err := exec.Command("sops", "--disable-version-check", "--version").Output()
-	if err != nil || tooOld.Match(version) {
+	if err != nil || tooOld().Match(version) {
 		return errors.New("this needs the program sops, 3.10 or later. Get it with `brew install sops`, as go-sops from conda-forge, " +
 			"or from https://github.com/getsops/sops/releases")
 	}

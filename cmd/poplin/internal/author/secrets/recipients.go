@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -23,9 +22,9 @@ const recipientsPreface = "# Who can read the encrypted files of Projects. Add o
 	"# and run `poplin secrets`. That command keeps the lines of nodes."
 
 // publicKey matches the keys that sops takes for age.
-var publicKey = regexp.MustCompile(`^(age1[0-9a-z]{50,}|ssh-(ed25519|rsa) AAAA[0-9A-Za-z+/=]{60,})$`)
+var publicKey = text.Pattern(`^(age1[0-9a-z]{50,}|ssh-(ed25519|rsa) AAAA[0-9A-Za-z+/=]{60,})$`)
 
-var lineEnd = regexp.MustCompile(`\r\n?|\n`)
+var lineEnd = text.Pattern(`\r\n?|\n`)
 
 // recipient is an author or a node.
 type recipient struct {
@@ -50,7 +49,7 @@ func readRecipients(dir string) (*recipients, error) {
 	}
 
 	r := &recipients{nodes: map[string]string{}}
-	for i, line := range lineEnd.Split(strings.TrimRight(string(text.Decode(content)), "\r\n"), -1) {
+	for i, line := range lineEnd().Split(strings.TrimRight(string(text.Decode(content)), "\r\n"), -1) {
 		if !r.add(strings.TrimSpace(line)) {
 			// The line may have a private key.
 			return nil, fmt.Errorf("line %d of %s must be `author NAME KEY`, with a public key that starts with "+
@@ -70,7 +69,7 @@ func (r *recipients) add(line string) bool {
 
 	key := sops.Recipient(strings.Join(fields[min(2, len(fields)):], " "))
 	switch {
-	case !publicKey.MatchString(key):
+	case !publicKey().MatchString(key):
 		return false
 	case fields[0] == "node":
 		r.nodes[fields[1]] = key
@@ -106,7 +105,7 @@ func (r *recipients) text() []byte {
 	return out
 }
 
-var ageKeyComment = regexp.MustCompile(`(?m)^# public key: (age1\w+)`)
+var ageKeyComment = text.Pattern(`(?m)^# public key: (age1\w+)`)
 
 // ownKey returns the public half of a key that sops finds by itself, or "".
 func ownKey() string {
@@ -115,13 +114,13 @@ func ownKey() string {
 
 	ageKeys := cmp.Or(os.Getenv("SOPS_AGE_KEY_FILE"), filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), settings), "sops/age/keys.txt"))
 	content, _ := os.ReadFile(ageKeys)
-	if match := ageKeyComment.FindSubmatch(content); match != nil {
+	if match := ageKeyComment().FindSubmatch(content); match != nil {
 		return string(match[1])
 	}
 
 	for _, private := range []string{os.Getenv("SOPS_AGE_SSH_PRIVATE_KEY_FILE"), home + "/.ssh/id_ed25519", home + "/.ssh/id_rsa"} {
 		content, _ := os.ReadFile(private + ".pub")
-		if _, err := os.Stat(private); err == nil && publicKey.MatchString(sops.Recipient(string(content))) {
+		if _, err := os.Stat(private); err == nil && publicKey().MatchString(sops.Recipient(string(content))) {
 			return sops.Recipient(string(content))
 		}
 	}
