@@ -17,7 +17,8 @@ func newLANTable(in Input) *Table {
 	lan := in.Cluster.LANDNS
 	domain := dns.CanonicalName(lan.Zone)
 
-	t := &Table{domain: domain, nameserver: "ns." + domain, names: map[string][]entry{domain: nil}, apex: map[string]bool{domain: true}}
+	t := &Table{domain: domain, nameserver: "ns." + domain, apex: map[string]bool{domain: true}}
+	t.names, t.children = map[string][]entry{domain: nil}, map[string]int{}
 	t.addAddresses(t.nameserver, lan.Addresses...)
 
 	for _, s := range in.Services {

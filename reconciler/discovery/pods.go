@@ -35,7 +35,7 @@ func (t *Table) updatePods(in Input) (changed bool) {
 	update := func(node string, pods []record.Pod, underlay []netip.Addr) {
 		part := last[node].Table
 		if !last[node].isFor(pods, underlay) {
-			part = &Table{domain: t.domain, apex: t.apex, names: map[string][]entry{"pod." + t.domain: nil}}
+			part = &Table{domain: t.domain, apex: t.apex, names: map[string][]entry{"pod." + t.domain: nil}, children: map[string]int{}}
 			part.addPods(pods, underlay)
 			changed = true
 		}

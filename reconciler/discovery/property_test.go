@@ -29,7 +29,14 @@ func TestIncrementalUpdates(t *testing.T) {
 		for range rapid.IntRange(1, 8).Draw(t, "rounds") {
 			in = drawInput(t, in)
 			before := zone.Table()
+			inUse := ""
+			if before != nil {
+				inUse = before.String()
+			}
 			changed := zone.Update(in)
+			if before != nil && before.String() != inUse {
+				t.Fatal("a table that is in use has changed")
+			}
 			again := zone.Update(in)
 			scratch := discovery.NewZone()
 			scratch.Update(in)

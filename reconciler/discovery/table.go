@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -25,8 +26,10 @@ type Table struct {
 	// names are all names that exist, in lower case and with a final dot. A name
 	// without records exists because of names below it (RFC 8020).
 	names map[string][]entry
-	apex  map[string]bool // the names of the zones
-	count int             // number of names with records
+	// children counts the names directly below a name in a zone. A name that always exists has one more.
+	children map[string]int
+	apex     map[string]bool // the names of the zones
+	count    int             // number of names with records
 	// incomplete has the names at and below which records may be missing; see Input.Partial.
 	incomplete map[string]bool
 	// nodes has the names below "pod", which names and count omit. This node has the key "".
@@ -42,11 +45,10 @@ type entry struct {
 	port, weight uint16
 }
 
-// newTable returns the table for an input, without the names of pods. Building the table of
-// 10,000 services takes less than 0.1 s, so nothing is kept from the previous one.
+// newTable returns the table for an input, without the names of pods.
 func newTable(in Input) *Table {
 	c := in.Cluster
-	t := &Table{domain: dns.CanonicalName(c.DNS.Domain), names: map[string][]entry{}, apex: map[string]bool{}}
+	t := &Table{domain: dns.CanonicalName(c.DNS.Domain), names: map[string][]entry{}, children: map[string]int{}, apex: map[string]bool{}}
 	t.nameserver = "ns.dns." + t.domain
 	t.apex[t.domain] = true
 	for _, p := range slices.Concat(c.ServiceCIDRs, in.View.PodRanges(c.PodCIDRs)) {
@@ -54,25 +56,31 @@ func newTable(in Input) *Table {
 			t.apex[name] = true
 		}
 	}
-	for name := range t.apex {
-		t.names[name] = nil
+	for _, name := range append(slices.Collect(maps.Keys(t.apex)), "svc."+t.domain, "pod."+t.domain) {
+		t.names[name], t.children[name] = nil, 1
 	}
-	t.names["svc."+t.domain], t.names["pod."+t.domain] = nil, nil
 	t.add("dns-version."+t.domain, entry{rrType: dns.TypeTXT, target: Version})
 	t.addAddresses(t.nameserver, c.DNS.Addresses...)
 	for _, s := range in.Services {
 		t.addService(s)
 	}
-	if in.Partial {
-		t.markIncomplete(in)
-	}
+	t.sortRecords()
+	return t
+}
+
+// sortRecords applies sortEntries to each name.
+func (t *Table) sortRecords() {
 	for name, list := range t.names {
 		if len(list) > 1 {
-			slices.SortStableFunc(list, entry.compare)
-			t.names[name] = slices.CompactFunc(list, func(a, b entry) bool { return a.compare(b) == 0 })
+			t.names[name] = sortEntries(list)
 		}
 	}
-	return t
+}
+
+// sortEntries sorts the records of a name in place, and removes the duplicates.
+func sortEntries(list []entry) []entry {
+	slices.SortStableFunc(list, entry.compare)
+	return slices.CompactFunc(list, func(a, b entry) bool { return a.compare(b) == 0 })
 }
 
 // markIncomplete marks the names whose records come from pods.
@@ -109,8 +117,13 @@ func (t *Table) add(name string, e entry) {
 	if len(list) == 0 {
 		t.count++
 	}
-	for zone := t.zoneOf(name); !exists && zone != ""; {
+	if exists || t.zoneOf(name) == "" {
+		return
+	}
+
+	for !exists {
 		_, name, _ = strings.Cut(name, ".")
+		t.children[name]++
 		if _, exists = t.names[name]; !exists {
 			t.names[name] = nil
 		}

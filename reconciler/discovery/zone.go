@@ -14,7 +14,6 @@ package discovery
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -58,7 +57,7 @@ func (z *Zone) Loaded() <-chan struct{} { return z.loaded }
 func (z *Zone) Table() *Table { return z.table.Load() }
 
 // Update updates the table for a new input, and reports whether the table
-// changed. It builds a new table only if the input has other names or addresses.
+// changed. It builds the records of all services only if the settings are new.
 func (z *Zone) Update(in Input) bool {
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -67,7 +66,8 @@ func (z *Zone) Update(in Input) bool {
 
 	last := z.table.Load()
 	sameSettings := last != nil && settings == z.settings
-	changed := !sameSettings || !sameServices(in.Services, z.input.Services)
+	removed, added := changedServices(z.input.Services, in.Services)
+	changed := !sameSettings || len(removed)+len(added) > 0
 
 	var next *Table
 	switch {
@@ -75,8 +75,14 @@ func (z *Zone) Update(in Input) bool {
 		next = new(*last)
 	case z.isLAN:
 		next = newLANTable(in)
-	default:
+	case !sameSettings:
 		next = newTable(in)
+	default:
+		next = new(*last)
+		changed = next.replaceServices(removed, added) || in.Partial
+	}
+	if changed && in.Partial && !z.isLAN {
+		next.markIncomplete(in)
 	}
 	if sameSettings {
 		next.nodes = last.nodes
@@ -93,11 +99,4 @@ func (z *Zone) Update(in Input) bool {
 	// Last, so that the next call tries again if this one has panicked.
 	z.settings, z.input = settings, in
 	return changed
-}
-
-// sameServices reports whether two lists of services certainly have the same records.
-func sameServices(before, after []*services.Service) bool {
-	return slices.EqualFunc(before, after, func(a, b *services.Service) bool {
-		return a == b || a.Document == b.Document && slices.EqualFunc(a.Headless, b.Headless, services.HeadlessEndpoint.Equal)
-	})
 }
