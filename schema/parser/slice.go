@@ -25,6 +25,13 @@ type sliceConverter struct{}
 
 func (sliceConverter) convert(c *conversion, doc *document) {
 	slice, repeated := c.slice()
+
+	// The field Service has the value of the only label. Its map has the size of the validator's
+	// garbage, and would keep those pages in use: 15 MiB with 10,000 slices.
+	if len(slice.Labels) == 1 && slice.Service != "" {
+		slice.Labels, doc.meta.Labels = nil, nil
+	}
+
 	doc.slices = listOf(slice)
 	doc.repeated = repeated
 }
