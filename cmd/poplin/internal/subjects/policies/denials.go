@@ -122,7 +122,7 @@ func (w *Denials) inherit(ctx context.Context) {
 // Run reads the denials while policies are active, until ctx ends.
 func (w *Denials) Run(ctx context.Context) error {
 	for wake.Wait(ctx, w.activated) {
-		for w.currentMode().Active() && wake.Wait(ctx, time.After(denialInterval)) {
+		for w.currentMode().Active() && wake.Wait(ctx, wake.NextTick(denialInterval)) {
 			w.Refresh(ctx)
 		}
 	}
