@@ -91,11 +91,16 @@ func (p Ports) Intersect(o Ports) Ports { return p.Without(p.Without(o)) }
 
 // Without returns the ports of p that are not in o.
 func (p Ports) Without(o Ports) Ports {
+	if len(o) == 0 {
+		return p
+	}
+
 	var out Ports
 	for _, r := range p {
-		for len(o) > 0 && (o[0].Protocol < r.Protocol || o[0].Protocol == r.Protocol && o[0].Last < r.First) {
-			o = o[1:]
-		}
+		skipped, _ := slices.BinarySearchFunc(o, r, func(cut, r PortRange) int {
+			return cmp.Or(cmp.Compare(cut.Protocol, r.Protocol), cmp.Compare(cut.Last, r.First))
+		})
+		o = o[skipped:]
 
 		next := int(r.First)
 		for _, cut := range o {

@@ -59,20 +59,27 @@ func DNSPorts() Ports {
 
 // Rules says which connections the policies of a revision allow. It is immutable.
 type Rules struct {
-	policies   map[string][]*schema.NetworkPolicy // by namespace
-	namespaces map[string]map[string]string       // the labels of those with a document
-	closes     [2]bool                            // by direction
+	policies   []*schema.NetworkPolicy
+	namespaces map[string]map[string]string // the labels of those with a document
+	closes     [2]bool                      // by direction
+
+	// Without the indexes, a plan costs pods times policies, and the square of the ipBlocks of a rule.
+	bySelector map[selectorKey][]int // positions in policies
+	peers      map[*schema.PolicyRule]peerIndex
 }
 
 // NewRules returns the rules of a revision.
 func NewRules(c *schema.Config) *Rules {
-	r := &Rules{policies: map[string][]*schema.NetworkPolicy{}, namespaces: map[string]map[string]string{}}
+	r := &Rules{
+		policies: c.Policies, namespaces: map[string]map[string]string{},
+		bySelector: map[selectorKey][]int{}, peers: map[*schema.PolicyRule]peerIndex{},
+	}
 	for _, n := range c.Namespaces {
 		r.namespaces[n.Meta.Name.Name] = n.Labels
 	}
 
-	for _, p := range c.Policies {
-		r.policies[p.Namespace] = append(r.policies[p.Namespace], p)
+	for i, p := range c.Policies {
+		r.index(i)
 		for _, d := range Directions() {
 			r.closes[d] = r.closes[d] || d.Of(p).Isolates
 		}
@@ -86,13 +93,13 @@ func (r *Rules) Closes(d Direction) bool { return r.closes[d] }
 
 // Isolating returns the policies that isolate a pod in a direction.
 func (r *Rules) Isolating(d Direction, pod *schema.Pod) []*schema.NetworkPolicy {
-	if pod.HostNetwork || pod == resolverPod {
+	if pod.HostNetwork || pod == resolverPod || !r.closes[d] {
 		return nil
 	}
 
 	var out []*schema.NetworkPolicy
-	for _, p := range r.policies[pod.Namespace] {
-		if d.Of(p).Isolates && p.Pods.MatchesPod(pod) {
+	for _, i := range r.candidates(pod) {
+		if p := r.policies[i]; d.Of(p).Isolates && p.Pods.MatchesPod(pod) {
 			out = append(out, p)
 		}
 	}
@@ -169,11 +176,13 @@ func (r *Rules) granted(d Direction, namespace string, rule *schema.PolicyRule, 
 		destination = peer.Pod
 	}
 
-	var out Ports
-	if len(rule.Peers) == 0 {
-		out = RulePorts(rule, destination)
+	isInBlock, others := r.searchPeers(rule, peer.Address)
+	if isInBlock || len(rule.Peers) == 0 {
+		return RulePorts(rule, destination)
 	}
-	for _, p := range rule.Peers {
+
+	var out Ports
+	for _, p := range others {
 		if !r.matchesPeer(namespace, p, peer) {
 			continue
 		}
@@ -223,5 +232,6 @@ func (r *Rules) Admits(p *schema.NetworkPolicy, rule *schema.PolicyRule, peer En
 	}
 
 	matches := func(entry schema.PolicyPeer) bool { return r.matchesPeer(p.Namespace, entry, peer) }
-	return len(rule.Peers) == 0 || slices.ContainsFunc(rule.Peers, matches)
+	isInBlock, others := r.searchPeers(rule, peer.Address)
+	return len(rule.Peers) == 0 || isInBlock || slices.ContainsFunc(others, matches)
 }
