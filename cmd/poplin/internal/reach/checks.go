@@ -24,8 +24,8 @@ type Host struct {
 type Filter interface {
 	// IsOn reports whether the firewall checks any packet.
 	IsOn() bool
-	// Ranges returns the ranges of senders that it tells apart.
-	Ranges() []netip.Prefix
+	// Ranges returns the ranges of senders that it tells apart at a port.
+	Ranges(schema.Protocol, uint16) []netip.Prefix
 	// Check returns its verdict on a packet.
 	Check(Arrival) Ruling
 }
@@ -94,7 +94,8 @@ func (n *Network) checkFirewall(host *node, a arrival) check {
 	}
 
 	var worst Ruling
-	verdict := n.test(a.from, filter.Ranges, func(source netip.Addr) bool {
+	ranges := func() []netip.Prefix { return filter.Ranges(a.Protocol, a.Destination.Port()) }
+	verdict := n.test(a.from, ranges, func(source netip.Addr) bool {
 		a.Source = source
 		r := filter.Check(a.Arrival)
 		if worst.Verdict == "" || worst.Verdict == api.Passes || r.Verdict == api.Unknown {

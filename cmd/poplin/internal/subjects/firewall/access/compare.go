@@ -2,10 +2,10 @@ package access
 
 import (
 	"cmp"
-	"math"
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/hostfit"
 	"github.com/poplin-net/poplin/schema"
@@ -20,29 +20,19 @@ func (r Ruleset) Beyond(other Ruleset) []Grant {
 		known[g.effect()] = true
 	}
 
+	covered := sync.OnceValue(func() coverage { return newCoverage(other) })
+
 	var out []Grant
 	for _, g := range r.Grants {
 		if g.Kind == Cluster || known[g.effect()] {
 			continue
 		}
 
-		isNew := func(part Grant) bool { return !other.covers(part, r.Senders(part)) }
-		if !isNew(g) {
-			continue
+		if part, isNew := covered().cut(r, g); isNew {
+			out = append(out, part)
 		}
-
-		whole := g
-		g.Ports = lists.Filter(g.Ports, func(p schema.Ports) bool { return isNew(whole.withPorts(p)) })
-		g.From = lists.Filter(g.From, func(p netip.Prefix) bool { return isNew(whole.withSenders([]netip.Prefix{p}, false)) })
-		g.FromNodes = g.FromNodes && isNew(whole.withSenders(nil, true))
-		out = append(out, g)
 	}
 	return out
-}
-
-func (g Grant) withPorts(p schema.Ports) Grant {
-	g.Ports = []schema.Ports{p}
-	return g
 }
 
 func (g Grant) withSenders(from []netip.Prefix, fromNodes bool) Grant {
@@ -71,74 +61,6 @@ func (g Grant) What() string {
 // IsForAll reports whether a grant admits any address of a family.
 func (g Grant) IsForAll() bool {
 	return g.Everybody || slices.ContainsFunc(g.From, func(p netip.Prefix) bool { return p.Bits() == 0 })
-}
-
-// covers reports whether r opens all ports of a grant to some senders.
-func (r Ruleset) covers(g Grant, senders []netip.Prefix) bool {
-	ports := g.Ports
-	if len(ports) == 0 { // only another grant for all ports has the protocol 0
-		ports = []schema.Ports{Port(0, 0)}
-	}
-
-	links := g.Links
-	if len(links) == 0 { // only another grant for all links has the link ""
-		links = []string{""}
-	}
-
-	for _, link := range links {
-		usable := lists.Filter(r.Grants, func(o Grant) bool {
-			hasAddresses := len(o.To) == 0 || (len(g.To) > 0 && len(lists.Without(g.To, o.To)) == 0)
-			return hasAddresses && (len(o.Links) == 0 || matchesLink(o.Links, link))
-		})
-
-		for _, p := range ports {
-			if !r.coversPorts(usable, p, senders) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// coversPorts tests the first port, and each one that follows the end of a grant. A gap would begin at one of these.
-func (r Ruleset) coversPorts(grants []Grant, ports schema.Ports, senders []netip.Prefix) bool {
-	samples := []uint16{ports.First}
-	for _, g := range grants {
-		for _, p := range g.Ports {
-			if p.Protocol == ports.Protocol && p.Last < math.MaxUint16 && ports.Contains(p.Last+1) {
-				samples = lists.AppendNew(samples, p.Last+1)
-			}
-		}
-	}
-
-	for _, port := range samples {
-		var admitted []netip.Prefix
-		for _, g := range grants {
-			if len(g.Ports) == 0 || hasPort(g.Ports, ports.Protocol, port) {
-				admitted = append(admitted, r.Senders(g)...)
-			}
-		}
-
-		admitted = schema.Outermost(admitted)
-		if slices.ContainsFunc(senders, func(p netip.Prefix) bool { return !isCovered(schema.RangeOf(p), admitted) }) {
-			return false
-		}
-	}
-	return true
-}
-
-// isCovered reports whether sorted prefixes have all addresses of a range.
-func isCovered(r schema.AddrRange, prefixes []netip.Prefix) bool {
-	for _, p := range prefixes {
-		if !p.Contains(r.First) {
-			continue
-		}
-		if p.Contains(r.Last) {
-			return true
-		}
-		r.First = schema.RangeOf(p).Last.Next()
-	}
-	return false
 }
 
 // ForPrograms returns the rules without the grants for the addresses of Services and pods. A load balancer with the port 22

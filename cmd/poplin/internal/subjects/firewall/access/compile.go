@@ -36,6 +36,27 @@ func AssumedHost(node string) hostfit.Access {
 // Compile returns the rules of a host, also if its mode is off. fallback is the confirmed revision while c is on
 // probation, or nil. Its ports stay open, because peers and pods may still use them.
 func Compile(c, fallback *schema.Config, h hostfit.Access) Ruleset {
+	return newBuilder(c, fallback, h).finish(c, func([]schema.Ports) bool { return true })
+}
+
+// CompileByPort returns a function that returns the rules of a host with only the grants for one port. It keeps its results.
+// A plan asks thousands of questions about each port, on each of its hosts, and most entries concern none of them.
+func CompileByPort(c *schema.Config, h hostfit.Access) func(schema.Protocol, uint16) Ruleset {
+	b := newBuilder(c, nil, h)
+	known := map[schema.Ports]Ruleset{}
+
+	return func(protocol schema.Protocol, port uint16) Ruleset {
+		r, found := known[Port(protocol, port)]
+		if !found {
+			r = b.finish(c, func(ports []schema.Ports) bool { return len(ports) == 0 || hasPort(ports, protocol, port) })
+			known[Port(protocol, port)] = r
+		}
+		return r
+	}
+}
+
+// newBuilder collects all but the entries and the exceptions for SSH.
+func newBuilder(c, fallback *schema.Config, h hostfit.Access) builder {
 	common, own := c.Cluster.Firewall, ownSettings(c, h.Node)
 	b := builder{host: h, restricted: slices.Concat(common.Restrict, own.Restrict)}
 
@@ -55,18 +76,28 @@ func Compile(c, fallback *schema.Config, h hostfit.Access) Ruleset {
 		}
 	}
 
-	for _, e := range slices.Concat(common.Allow, own.Allow) {
-		protocols := lists.Map(e.Protocols, func(p schema.Protocol) schema.Ports { return Port(p, 0) })
-		b.Grants = append(b.Grants, Grant{
-			Reason: "allow", Place: e.Place, Kind: Entry, Ports: slices.Concat(e.Ports, protocols),
-			Everybody: len(e.From) == 0 && !e.FromNodes, From: e.From, FromNodes: e.FromNodes, Links: e.Links,
-		})
+	b.Nodes = schema.Outermost(b.Nodes)
+	b.finishPods(c)
+	return b
+}
+
+// finish adds the entries and the exceptions for SSH. It returns the rules with the grants whose ports are wanted.
+func (b builder) finish(c *schema.Config, isWanted func([]schema.Ports) bool) Ruleset {
+	b.Grants = lists.Filter(b.Grants, func(g Grant) bool { return isWanted(g.Ports) })
+
+	for _, entries := range [][]schema.FirewallEntry{c.Cluster.Firewall.Allow, ownSettings(c, b.host.Node).Allow} {
+		for _, e := range entries {
+			protocols := lists.Map(e.Protocols, func(p schema.Protocol) schema.Ports { return Port(p, 0) })
+			if ports := append(slices.Clip(e.Ports), protocols...); isWanted(ports) {
+				b.Grants = append(b.Grants, Grant{
+					Reason: "allow", Place: e.Place, Kind: Entry, Ports: ports,
+					Everybody: len(e.From) == 0 && !e.FromNodes, From: e.From, FromNodes: e.FromNodes, Links: e.Links,
+				})
+			}
+		}
 	}
 
 	b.addSSHExceptions(c)
-
-	b.Nodes = schema.Outermost(b.Nodes)
-	b.finishPods(c)
 	return b.Ruleset
 }
 
@@ -243,7 +274,7 @@ func (b *builder) addFrontends(c *schema.Config) {
 
 		for _, p := range pod.HostPorts {
 			user := "pod " + pod.Meta.Name.String()
-			g := Grant{Reason: "host port of " + user, Place: pod.Place, Kind: Frontend, User: user}
+			g := Grant{Reason: ReasonHostPort + user, Place: pod.Place, Kind: Frontend, User: user}
 			if p.HasAddress() {
 				g.To = []netip.Addr{p.Address}
 			}
@@ -272,10 +303,7 @@ func (b *builder) addEndpoints(c *schema.Config) {
 			continue
 		}
 
-		for _, s := range c.Services {
-			if s.Namespace != pod.Namespace || len(s.Selector) == 0 || !pod.HasLabels(s.Selector) {
-				continue
-			}
+		for _, s := range selecting(c, pod) {
 			for _, p := range s.Ports {
 				b.open(grant(s.Meta.Name, p.Place), p.Protocol, targetPort(pod, p))
 			}
@@ -298,6 +326,13 @@ func (b *builder) addEndpoints(c *schema.Config) {
 		}
 		b.open(g, schema.TCP, extraProbePort(s))
 	}
+}
+
+// selecting returns the Services that select a pod.
+func selecting(c *schema.Config, pod *schema.Pod) []*schema.Service {
+	return lists.Filter(c.Services, func(s *schema.Service) bool {
+		return s.Namespace == pod.Namespace && len(s.Selector) > 0 && pod.HasLabels(s.Selector)
+	})
 }
 
 // extraProbePort returns the port at which other nodes probe the endpoints of a slice. It is 0 if there is no probe, or

@@ -69,6 +69,9 @@ const (
 	reasonKeptLogin = "SSH login from before the upgrade"
 )
 
+// ReasonHostPort begins the reason of a grant for the host port of a pod.
+const ReasonHostPort = "host port of "
+
 // Packet is the first packet of a connection.
 type Packet struct {
 	Link                string

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan/consequence"
@@ -40,21 +41,13 @@ func compare(c *consequence.Comparison) {
 		isNew = newApplications(before, after)
 	}
 
-	var effects []effect
-	nodes := map[effect][]string{}
-	for _, name := range names {
-		for _, e := range effectsOn(name, before, after, isNew) {
-			if nodes[e] == nil {
-				effects = append(effects, e)
-			}
-			nodes[e] = lists.AppendNew(nodes[e], name)
-		}
-	}
+	effects, nodesWith := collectEffects(names, before, after, isNew)
 	slices.SortStableFunc(effects, func(a, b effect) int { return cmp.Compare(a.importance, b.importance) })
 
 	for _, e := range effects[:min(len(effects), maxEffects)] {
-		hosts := record.JoinNames(nodes[e])
-		if len(nodes[e]) == len(names) && (len(names) > 1 || names[0] == "") {
+		nodes := nodesWith(e)
+		hosts := record.JoinNames(nodes)
+		if len(nodes) == len(names) && (len(names) > 1 || names[0] == "") {
 			hosts = "all nodes"
 		}
 		c.Add(e.importance, "firewall of %s: %s", hosts, e.what)
@@ -63,6 +56,46 @@ func compare(c *consequence.Comparison) {
 	if omitted := len(effects) - maxEffects; omitted > 0 {
 		what := "firewall: " + schema.Plural(omitted, "more change")
 		c.Append(effects[maxEffects].importance, api.Consequence{What: what, Omitted: omitted})
+	}
+}
+
+// collectEffects returns the effects on some nodes, and a function that returns the nodes with one of them.
+// It compares the rules of only one node of each class, unless an effect names a pod of that node.
+func collectEffects(names []string, before, after *schema.Config, isNew map[string]bool) (all []effect, nodesWith func(effect) []string) {
+	was, now := access.HostKeys(before, names), access.HostKeys(after, names)
+	mayShare := !access.NamesPeer(before) && !access.NamesPeer(after)
+	namesPod := func(e effect) bool { return strings.Contains(e.what, access.ReasonHostPort) }
+
+	classes := map[[2]string]int{} // a class has the index of its first node
+	classOf := map[string]int{}
+	classesWith := map[effect][]int{}
+
+	for i, name := range names {
+		key := [2]string{was[name], now[name]}
+		if class, isKnown := classes[key]; isKnown {
+			classOf[name] = class
+			continue
+		}
+
+		effects := effectsOn(name, before, after, isNew)
+		for _, e := range effects {
+			if classesWith[e] == nil {
+				all = append(all, e)
+			}
+			classesWith[e] = append(classesWith[e], i)
+		}
+
+		classOf[name] = i
+		if mayShare && !slices.ContainsFunc(effects, namesPod) {
+			classes[key] = i
+		}
+	}
+
+	return all, func(e effect) []string {
+		return lists.Filter(names, func(name string) bool {
+			_, found := slices.BinarySearch(classesWith[e], classOf[name])
+			return found
+		})
 	}
 }
 
@@ -162,12 +195,15 @@ func isForOutside(g access.Grant) bool {
 func (s Step) routedChanges() []effect {
 	var out []effect
 	add := func(format string, r, other access.Ruleset, isHarmful func(access.Grant) bool) {
-		listed := lists.Map(r.Beyond(other), access.Grant.String)
+		isListed := map[string]bool{}
+		for _, g := range r.Beyond(other) {
+			isListed[g.String()] = true
+		}
 
 		for _, reach := range []access.Reach{access.ReachesContainers, access.ReachesPods} {
 			for _, g := range r.Reaching(reach).Beyond(other.Reaching(reach)) {
-				if !slices.Contains(listed, g.String()) {
-					listed = append(listed, g.String())
+				if !isListed[g.String()] {
+					isListed[g.String()] = true
 					what := fmt.Sprintf(format, g.Who(), g.What(), routedNames[reach])
 					out = append(out, effect{consequence.HarmfulIf(isHarmful(g)), what})
 				}
@@ -216,15 +252,18 @@ func (s Step) entries() []effect {
 // automaticPorts lists the node ports that stay open to everybody although no document has their numbers.
 // entries has those that close.
 func (s Step) automaticPorts(c *schema.Config) []effect {
+	isOpen := map[schema.Ports]bool{}
+	for _, g := range s.After.Grants {
+		if g.Kind == access.Frontend && g.Everybody && len(g.To) == 0 {
+			isOpen[g.Ports[0]] = true
+		}
+	}
+
 	var out []effect
 	for _, service := range c.Services {
 		for _, p := range service.Ports {
 			port := access.Port(p.Protocol, p.NodePort)
-			isOpen := func(g access.Grant) bool {
-				return g.Kind == access.Frontend && g.Everybody && len(g.To) == 0 && slices.Contains(g.Ports, port)
-			}
-
-			if slices.Contains(service.Automatic, fmt.Sprintf("%d/%s", p.NodePort, p.Protocol)) && slices.ContainsFunc(s.After.Grants, isOpen) {
+			if isOpen[port] && slices.Contains(service.Automatic, fmt.Sprintf("%d/%s", p.NodePort, p.Protocol)) {
 				what := fmt.Sprintf("it keeps %s open to everybody: the automatic node port of service %s", port, service.Meta.Name)
 				out = append(out, effect{consequence.Topology, what})
 			}

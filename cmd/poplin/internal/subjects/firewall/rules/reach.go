@@ -22,7 +22,7 @@ func FilterOf(c *schema.Config, h reach.Host) reach.Filter {
 	host := access.AssumedHost(h.Name)
 	host.Addresses = h.Addresses
 
-	f := filter{rules: access.Compile(c, nil, host), place: c.Cluster.Firewall.Place, hasNodes: len(c.Nodes) > 0}
+	f := filter{rulesFor: access.CompileByPort(c, host), place: c.Cluster.Firewall.Place, hasNodes: len(c.Nodes) > 0}
 	if own := c.Node(h.Name); own != nil && own.Firewall.Mode != "" {
 		f.place = own.Firewall.Place
 	}
@@ -32,7 +32,8 @@ func FilterOf(c *schema.Config, h reach.Host) reach.Filter {
 
 // filter is the firewall of a host as package reach asks it.
 type filter struct {
-	rules access.Ruleset
+	// rulesFor returns the rules for a port. It is nil if the firewall is off.
+	rulesFor func(schema.Protocol, uint16) access.Ruleset
 	// place is that of the mode.
 	place            schema.Place
 	hasNodes, isMesh bool
@@ -42,12 +43,14 @@ type filter struct {
 var linkNames = map[reach.Link]string{reach.Uplink: "/", reach.Tunnel: access.Tunnels[0], reach.PodBridge: schema.DockerNetworkBridge}
 
 // IsOn implements reach.Filter.
-func (f filter) IsOn() bool { return f.rules.IsOn() }
+func (f filter) IsOn() bool { return f.rulesFor != nil }
 
 // Ranges implements reach.Filter.
-func (f filter) Ranges() []netip.Prefix {
-	out := slices.Clone(f.rules.Nodes)
-	for _, g := range f.rules.Grants {
+func (f filter) Ranges(protocol schema.Protocol, port uint16) []netip.Prefix {
+	rules := f.rulesFor(protocol, port)
+
+	out := slices.Clone(rules.Nodes)
+	for _, g := range rules.Grants {
 		out = append(out, g.From...)
 	}
 	return out
@@ -58,9 +61,9 @@ func (f filter) Check(a reach.Arrival) reach.Ruling {
 	p := access.Packet{Link: linkNames[a.Link], Protocol: a.Protocol, Source: netip.AddrPortFrom(a.Source, 0), Destination: a.Destination}
 
 	// A node learns the addresses of its peers by gossip. In a mesh, only their documents count.
-	rules := f.rules
+	rules := f.rulesFor(a.Protocol, a.Destination.Port())
 	if a.IsNode && !f.isMesh {
-		rules.Nodes = append(slices.Clip(rules.Nodes), netip.PrefixFrom(a.Source, a.Source.BitLen()))
+		rules.Nodes = []netip.Prefix{netip.PrefixFrom(a.Source, a.Source.BitLen())}
 	}
 
 	isSSH := func(g access.Grant) bool { return g.Opens(p.Protocol, p.Destination) }
