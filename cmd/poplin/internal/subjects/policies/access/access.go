@@ -4,6 +4,7 @@
 //	ends.go        groups the pods and addresses that no policy tells apart
 //	table.go       computes what one revision allows between these groups
 //	access.go      compares two tables
+//	pairs.go       finds the pairs of groups whose ports differ
 //	openings.go    finds the restrictions that a change lifts
 //	guests.go      finds the endpoints that policies cut off because they are no pods
 //	words.go       names groups, ports and the policies of a pod
@@ -68,6 +69,8 @@ type comparison struct {
 	*ends
 	ports         *portSets
 	before, after *table
+	// changed has the ends that may allow other connections in the two revisions. It is by direction, and sorted.
+	changed [2][]int
 	// audit says that the changes take effect only once the policies are enforced.
 	audit bool
 	// hasContainers says that the second revision has runtimePods.
@@ -128,6 +131,7 @@ func newComparison(before, after Revision) *comparison {
 	c.ends = newEnds(before, after, slices.Concat(first.Policies, second.Policies))
 	c.before = newTable(policy.NewRules(first), c.ends, c.ports, func(e *end) state { return e.before })
 	c.after = newTable(policy.NewRules(second), c.ends, c.ports, func(e *end) state { return e.after })
+	c.findChanged()
 
 	for _, p := range first.Policies {
 		c.policyNamespaces = append(c.policyNamespaces, p.Namespace)
@@ -211,125 +215,6 @@ func (c *comparison) compareIsolation() []Change {
 	if len(closed) > 0 && c.hasContainers {
 		out = append(out, c.sentence(Isolation, "containers in a pod subnet will have no %s unless `poplin status pods` lists them",
 			strings.Join(closed, " or ")))
-	}
-	return out
-}
-
-// difference is a set of ports that all of some ends lose or gain on all of some others.
-type difference struct {
-	from, to []int
-	ports    portsID
-}
-
-// comparePairs compares all pairs of ends. Pods and other addresses are never in one list.
-func (c *comparison) comparePairs() (lost, gained []*difference) {
-	var losses, gains differences
-	for to, destination := range c.list {
-		if destination.isNew {
-			continue
-		}
-
-		var loses, gets sources
-		for from, source := range c.list {
-			if source.isNew || !source.isPod() && !destination.isPod() || from == to && len(source.pods) == 1 {
-				continue
-			}
-
-			if was, is := c.before.allowed(from, to), c.after.allowed(from, to); was != is {
-				loses.add(sourceKey{c.ports.without(was, is), source.isPod()}, from)
-				gets.add(sourceKey{c.ports.without(is, was), source.isPod()}, from)
-			}
-		}
-		losses.add(to, loses)
-		gains.add(to, gets)
-	}
-	return losses.merge(c.ends), gains.merge(c.ends)
-}
-
-type sourceKey struct {
-	ports portsID
-	pods  bool
-}
-
-// sources collects the ends that lose or gain the same ports of one destination.
-type sources struct {
-	keys []sourceKey
-	ends map[sourceKey][]int
-}
-
-func (s *sources) add(key sourceKey, from int) {
-	if key.ports == noPorts {
-		return
-	}
-
-	if s.ends == nil {
-		s.ends = map[sourceKey][]int{}
-	}
-	list := s.ends[key]
-	if list == nil {
-		s.keys = append(s.keys, key)
-	}
-	s.ends[key] = append(list, from)
-}
-
-// differences has a difference for each destination and set of ports.
-type differences []*difference
-
-func (d *differences) add(to int, s sources) {
-	for _, key := range s.keys {
-		*d = append(*d, &difference{s.ends[key], []int{to}, key.ports})
-	}
-}
-
-type differenceKey struct {
-	from   string // a bit for each end
-	ports  portsID
-	toPods bool
-}
-
-// keys returns the key of a difference with one destination. If that is a single pod, it may count as
-// its own source or not, which the second key stands for.
-func (d *difference) keys(e *ends) []differenceKey {
-	bits := make([]byte, len(e.list)/8+1)
-	for _, i := range d.from {
-		bits[i/8] |= 1 << (i % 8)
-	}
-
-	to := d.to[0]
-	out := []differenceKey{{string(bits), d.ports, e.list[to].isPod()}}
-	if len(e.list[to].pods) == 1 && e.list[d.from[0]].isPod() {
-		bits[to/8] |= 1 << (to % 8)
-		out = append(out, differenceKey{string(bits), d.ports, true})
-	}
-	return out
-}
-
-// merge joins the destinations whose sources and ports are the same.
-func (d differences) merge(e *ends) []*difference {
-	keys := make([][]differenceKey, len(d))
-	counts := map[differenceKey]int{}
-	for i, one := range d {
-		keys[i] = one.keys(e)
-		for _, key := range keys[i] {
-			counts[key]++
-		}
-	}
-
-	var out []*difference
-	byKey := map[differenceKey]*difference{}
-	for i, one := range d {
-		key := slices.MaxFunc(keys[i], func(a, b differenceKey) int { return cmp.Compare(counts[a], counts[b]) })
-		if first := byKey[key]; first != nil {
-			first.to = append(first.to, one.to[0])
-			continue
-		}
-
-		if key != keys[i][0] {
-			at, _ := slices.BinarySearch(one.from, one.to[0])
-			one.from = slices.Insert(one.from, at, one.to[0])
-		}
-		byKey[key] = one
-		out = append(out, one)
 	}
 	return out
 }

@@ -27,6 +27,8 @@ type end struct {
 	usesDNS  bool
 	// isGuessed says that the pods are in Revision.Guessed.
 	isGuessed bool
+	// isAltered says that some rule may match the pods in only one of the revisions, or with other ports.
+	isAltered bool
 
 	// prefix has the addresses of a range, except those of longer prefixes. parent is the next shorter one.
 	prefix netip.Prefix
@@ -90,7 +92,11 @@ func (e *ends) addPods(before, after Revision, t tests) {
 			g.before, g.isNew = before.stateOf(was), false
 		}
 
-		key := fmt.Sprint(g.isNew, g.isGuessed, g.usesDNS, p.IsClient(), g.declared, t.key(g.before), t.key(g.after))
+		wasKey, isKey := t.key(g.before), t.key(g.after)
+		g.isAltered = wasKey != isKey || g.before.pod.IsClient() != p.IsClient() ||
+			!maps.Equal(before.labelsOf(p.Namespace), after.labelsOf(p.Namespace))
+
+		key := fmt.Sprint(g.isNew, g.isGuessed, g.usesDNS, p.IsClient(), g.declared, wasKey, isKey)
 		if byKey[key] == nil {
 			byKey[key] = g
 			e.list = append(e.list, g)
@@ -99,6 +105,14 @@ func (e *ends) addPods(before, after Revision, t tests) {
 		e.workloads[workloadOf(p)]++
 		e.namespaces[p.Namespace]++
 	}
+}
+
+// labelsOf returns the labels of a namespace.
+func (r Revision) labelsOf(namespace string) map[string]string {
+	if n := lists.Search(r.Config.Namespaces, schema.Name{Name: namespace}); n != nil {
+		return n.Labels
+	}
+	return nil
 }
 
 // stateOf returns the state of a pod. The pod ranges stand in for addresses that are not known.

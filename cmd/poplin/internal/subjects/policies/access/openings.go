@@ -68,7 +68,7 @@ func (c *comparison) compareOpenings() []Change {
 	for _, i := range c.existing {
 		for _, d := range policy.Directions() {
 			was, now := c.before.isolating[d][i], c.after.isolating[d][i]
-			if len(was) == 0 || len(now) == 0 || c.list[i].isGuessed || (c.sameNamespaces && slices.Equal(was, now)) {
+			if len(was) == 0 || len(now) == 0 || c.list[i].isGuessed || c.sameNamespaces && c.keepsPolicies(d, i) {
 				continue
 			}
 
@@ -90,6 +90,11 @@ func (c *comparison) compareOpenings() []Change {
 		out = append(out, Change{Kind: Opened, What: what, Omitted: n, IsHarmful: !c.audit})
 	}
 	return out
+}
+
+// keepsPolicies reports whether the same policies isolate a group in both revisions.
+func (c *comparison) keepsPolicies(d policy.Direction, group int) bool {
+	return !c.after.isChanged(d, group) || slices.Equal(c.before.isolating[d][group], c.after.isolating[d][group])
 }
 
 // openingsOf returns the audiences for which the policies of a group open ports.

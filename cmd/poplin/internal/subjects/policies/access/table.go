@@ -91,19 +91,37 @@ type table struct {
 	resolvers []netip.Addr
 
 	isolating [2][][]*schema.NetworkPolicy // by direction and group
-	rows      [2][][]portsID               // by direction, group and peer; computed when needed
-	shared    map[string][]portsID         // rows by what they depend on
-	peers     map[*schema.PolicyRule][]match
+	// whole has the answers for all peers. narrow has those for the changed peers only, so that a small change fills no whole row
+	// for each of the other ends. Both are by direction.
+	whole, narrow [2]*rows
 
 	all     []int               // the numbers of the ends
 	byLabel map[[2]string][]int // ends by key and value; halves the time for 1,000 policies in BenchmarkPlanBase
 }
 
-func newTable(rules *policy.Rules, e *ends, ports *portSets, stateOf func(*end) state) *table {
-	t := &table{
-		rules: rules, ports: ports, resolvers: e.resolvers,
-		shared: map[string][]portsID{}, peers: map[*schema.PolicyRule][]match{}, byLabel: map[[2]string][]int{},
+// rows has the ports that groups allow with some peers, in one direction. It is filled when needed.
+type rows struct {
+	// peers has the ends of the columns. columns has the column of each end, or -1.
+	peers, columns []int
+
+	byGroup [][]portsID
+	shared  map[string][]portsID // by what they depend on
+	matches map[*schema.PolicyRule][]match
+}
+
+func newRows(e *ends, peers []int) *rows {
+	r := &rows{
+		peers: peers, columns: slices.Repeat([]int{-1}, len(e.list)),
+		byGroup: make([][]portsID, len(e.groups)), shared: map[string][]portsID{}, matches: map[*schema.PolicyRule][]match{},
 	}
+	for column, end := range peers {
+		r.columns[end] = column
+	}
+	return r
+}
+
+func newTable(rules *policy.Rules, e *ends, ports *portSets, stateOf func(*end) state) *table {
+	t := &table{rules: rules, ports: ports, resolvers: e.resolvers, byLabel: map[[2]string][]int{}}
 	for i, end := range e.list {
 		s := stateOf(end)
 		t.states, t.all = append(t.states, s), append(t.all, i)
@@ -116,12 +134,18 @@ func newTable(rules *policy.Rules, e *ends, ports *portSets, stateOf func(*end) 
 	}
 
 	for _, d := range policy.Directions() {
-		t.rows[d] = make([][]portsID, len(e.groups))
+		t.whole[d], t.narrow[d] = newRows(e, t.all), newRows(e, nil)
 		for _, s := range t.states[:len(e.groups)] {
 			t.isolating[d] = append(t.isolating[d], rules.Isolating(d, s.pod))
 		}
 	}
 	return t
+}
+
+// setChanged sets the changed ends by direction.
+func (t *table) setChanged(e *ends, changed [2][]int) {
+	t.narrow[policy.Ingress] = newRows(e, changed[policy.Egress])
+	t.narrow[policy.Egress] = newRows(e, changed[policy.Ingress])
 }
 
 // isolates reports whether an end has only the connections of a direction that a rule allows.
@@ -151,88 +175,103 @@ func (t *table) permits(d policy.Direction, end, peer int) portsID {
 		return allPorts
 	case t.states[end].pod.LabelsPending:
 		return noPorts
-	case t.rows[d][end] == nil:
-		t.rows[d][end] = t.row(d, end)
 	}
-	return t.rows[d][end][peer]
+
+	r := t.whole[d]
+	if narrow := t.narrow[d]; narrow.columns[peer] >= 0 && !t.isChanged(d, end) {
+		r = narrow
+	}
+
+	if r.byGroup[end] == nil {
+		r.byGroup[end] = t.row(r, d, end)
+	}
+	return r.byGroup[end][r.columns[peer]]
 }
 
-// row returns the ports that the policies of a group allow with each peer.
-func (t *table) row(d policy.Direction, group int) []portsID {
+// isChanged reports whether an end may allow other connections of a direction in the two revisions.
+func (t *table) isChanged(d policy.Direction, end int) bool {
+	if d == policy.Ingress {
+		return t.narrow[policy.Egress].columns[end] >= 0
+	}
+	return t.narrow[policy.Ingress].columns[end] >= 0
+}
+
+// row returns the ports that the policies of a group allow with each peer of r.
+func (t *table) row(r *rows, d policy.Direction, group int) []portsID {
 	pod := t.states[group].pod
 	key := []byte(d.String() + " " + pod.Namespace + " " + namedPorts(pod))
 	for _, p := range t.isolating[d][group] {
 		key = append(append(key, ' '), p.Meta.Name.Name...)
 	}
-	if row := t.shared[string(key)]; row != nil {
+	if row := r.shared[string(key)]; row != nil {
 		return row
 	}
 
-	row := make([]portsID, len(t.states))
+	row := make([]portsID, len(r.peers))
 	for _, p := range t.isolating[d][group] {
 		for i := range d.Of(p).Rules {
 			rule := &d.Of(p).Rules[i]
 			ports := t.ports.id(policy.RulePorts(rule, pod))
-			for _, peer := range t.peersOf(d, p, rule) {
+			for _, peer := range t.peersOf(r, d, p, rule) {
 				if peer.hasPorts {
 					ports = peer.ports
 				}
-				row[peer.end] = t.ports.union(row[peer.end], ports)
+				row[peer.column] = t.ports.union(row[peer.column], ports)
 			}
 		}
 	}
 
-	t.shared[string(key)] = row
+	r.shared[string(key)] = row
 	return row
 }
 
 // match is an end that a rule matches. It has ports if the rule uses the names of this end's ports.
 type match struct {
-	end      int32
+	column   int32
 	ports    portsID
 	hasPorts bool
 }
 
-// peersOf returns the ends that a rule matches.
-func (t *table) peersOf(d policy.Direction, p *schema.NetworkPolicy, rule *schema.PolicyRule) []match {
-	list, found := t.peers[rule]
+// peersOf returns the peers of r that a rule matches.
+func (t *table) peersOf(r *rows, d policy.Direction, p *schema.NetworkPolicy, rule *schema.PolicyRule) []match {
+	list, found := r.matches[rule]
 	if found {
 		return list
 	}
 
 	hasPorts := d == policy.Egress && slices.ContainsFunc(rule.Ports, func(p schema.PolicyPort) bool { return p.Name != "" })
-	for _, i := range t.candidates(rule) {
+	for _, i := range t.candidates(r, rule) {
 		s := t.states[i]
 		admits := func(a netip.Addr) bool { return t.rules.Admits(p, rule, policy.End{Pod: s.pod, Address: a}) }
 		if !slices.ContainsFunc(s.addresses, admits) {
 			continue
 		}
 
-		m := match{end: int32(i), hasPorts: hasPorts}
+		m := match{column: int32(r.columns[i]), hasPorts: hasPorts}
 		if hasPorts {
 			m.ports = t.ports.id(policy.RulePorts(rule, s.known()))
 		}
 		list = append(list, m)
 	}
 
-	t.peers[rule] = list
+	r.matches[rule] = list
 	return list
 }
 
-// candidates returns the ends that a rule may match. If each of its peers asks for a label, only those with one of these can.
-func (t *table) candidates(rule *schema.PolicyRule) (ends []int) {
+// candidates returns the peers of r that a rule may match. If each of its peers asks for a label, only those with one of these can.
+func (t *table) candidates(r *rows, rule *schema.PolicyRule) (ends []int) {
 	if len(rule.Peers) == 0 {
-		return t.all
+		return r.peers
 	}
 
 	for _, peer := range rule.Peers {
 		if peer.Pods == nil {
-			return t.all
+			return r.peers
 		}
 
-		i := slices.IndexFunc(*peer.Pods, func(r schema.LabelRequirement) bool { return r.Operator == schema.LabelIn })
+		i := slices.IndexFunc(*peer.Pods, func(l schema.LabelRequirement) bool { return l.Operator == schema.LabelIn })
 		if i < 0 {
-			return t.all
+			return r.peers
 		}
 
 		requirement := (*peer.Pods)[i]
@@ -241,6 +280,7 @@ func (t *table) candidates(rule *schema.PolicyRule) (ends []int) {
 		}
 	}
 
+	ends = slices.DeleteFunc(ends, func(end int) bool { return r.columns[end] < 0 })
 	slices.Sort(ends)
 	return slices.Compact(ends)
 }
