@@ -98,9 +98,10 @@ func (c *comparison) listAddresses() {
 // addressesNotIn lists the addresses of a service that an index lacks.
 func addressesNotIn(s *services.Service, index map[string]frontend) string {
 	var out []string
+	isListed := map[string]bool{}
 	for _, f := range s.Frontends {
-		if address := frontendText(f); index[address].service == "" && !slices.Contains(out, address) {
-			out = append(out, address)
+		if address := frontendText(f); index[address].service == "" && !isListed[address] {
+			out, isListed[address] = append(out, address), true
 		}
 	}
 	return strings.Join(out, ", ")

@@ -84,7 +84,7 @@ func (n *Network) innerAddresses(host *node, f schema.Family) (tunnel, gateway a
 func (n *Network) test(a address, ranges func() []netip.Prefix, passes func(netip.Addr) bool) api.Verdict {
 	samples := []netip.Addr{a.exact()}
 	if !samples[0].IsValid() {
-		samples = n.samples(a, ranges())
+		samples = n.samples(a, ranges)
 	}
 
 	switch lists.Count(samples, passes) {
@@ -103,13 +103,22 @@ func (n *Network) isIn(a address, ranges []netip.Prefix) api.Verdict {
 
 // samples returns an address from each piece into which some ranges cut a rough address. A node's unknown address is
 // not among those of pods and Services, and a pod's is not that of a host.
-func (n *Network) samples(a address, ranges []netip.Prefix) (out []netip.Addr) {
+func (n *Network) samples(a address, allRanges func() []netip.Prefix) (out []netip.Addr) {
 	for _, whole := range a {
+		if whole.IsSingleIP() {
+			out = append(out, whole.Addr())
+			continue
+		}
+
+		ranges := lists.Filter(allRanges(), whole.Overlaps)
+
 		var excluded []netip.Prefix
 		if whole.Bits() == 0 {
 			excluded = n.innerRanges()
-		} else if !whole.IsSingleIP() && len(ranges) > 0 {
-			excluded = lists.Filter(n.ownerIndex().inner, func(own netip.Prefix) bool { return view.Owns(ranges, own.Addr()) })
+		} else if len(ranges) > 0 {
+			excluded = lists.Filter(n.ownerIndex().inner, func(own netip.Prefix) bool {
+				return whole.Contains(own.Addr()) && view.Owns(ranges, own.Addr())
+			})
 		}
 
 		for _, piece := range split(schema.RangeOf(whole), slices.Concat(ranges, excluded)) {

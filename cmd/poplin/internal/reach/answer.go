@@ -9,7 +9,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Client is who connects. One field is set.
@@ -308,8 +307,10 @@ func (a Answer) API() api.Reach {
 	for _, w := range a {
 		way := api.ReachWay{Verdict: w.Verdict, Server: w.Server.String()}
 		way.Reason, way.Remedy = w.Reason()
-		out.Ways = lists.AppendNew(out.Ways, way)
+		out.Ways = append(out.Ways, way)
 	}
+
+	out.Ways = distinct(out.Ways)
 	slices.SortStableFunc(out.Ways, func(a, b api.ReachWay) int { return cmp.Compare(a.Server, b.Server) })
 	return out
 }

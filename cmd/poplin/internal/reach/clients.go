@@ -50,24 +50,41 @@ func Sample(piece schema.AddrRange) netip.Addr {
 
 // clientRanges returns all ranges by which a document tells clients apart, and those that are not public.
 func (n *Network) clientRanges() []netip.Prefix {
-	c := n.config
-	out := slices.Concat(schema.NonPublicRanges(), c.Cluster.ClientCIDRs, c.Cluster.Masquerade.Exclude,
-		c.Cluster.Metrics.AllowFrom, c.Cluster.Gossip.AllowedCIDRs)
-
+	out := slices.Concat(append(n.clientLists(), schema.NonPublicRanges())...)
 	for _, e := range n.FirewallEntries() {
 		out = append(out, e.From...)
 	}
+	return out
+}
+
+// clientLists returns the lists in which rules look up the address of a client, other than the entries of firewalls.
+func (n *Network) clientLists() [][]netip.Prefix {
+	c := n.config
+	out := [][]netip.Prefix{c.Cluster.ClientCIDRs, c.Cluster.Masquerade.Exclude, c.Cluster.Metrics.AllowFrom, c.Cluster.Gossip.AllowedCIDRs}
+
 	for _, p := range c.Policies {
-		out = appendBlocks(out, p.Ingress.Rules)
+		for _, rule := range p.Ingress.Rules {
+			var plain []netip.Prefix
+			for _, entry := range rule.Peers {
+				switch b := entry.Block; {
+				case b != nil && len(b.Except) > 0:
+					out = append(out, []netip.Prefix{b.CIDR}, b.Except)
+				case b != nil:
+					plain = append(plain, b.CIDR)
+				}
+			}
+			out = append(out, plain)
+		}
 	}
+
 	for _, s := range c.Services {
-		out = append(out, s.SourceRanges...)
+		out = append(out, s.SourceRanges)
 	}
 	for _, r := range c.Routes {
-		out = append(append(out, r.Allow...), r.Deny...)
+		out = append(out, r.Allow, r.Deny)
 	}
 	for _, class := range c.Cluster.Ingress.Classes {
-		out = append(out, class.TrustedProxies...)
+		out = append(out, class.TrustedProxies)
 	}
 	return out
 }

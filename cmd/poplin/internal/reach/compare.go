@@ -1,16 +1,21 @@
 package reach
 
 import (
+	"iter"
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // maxQuestions limits the time of a comparison to some seconds.
 const maxQuestions = 400_000
+
+// piecesPerQuestion is about the number of outside clients that can reuse an answer in the time of one question.
+const piecesPerQuestion = 50
 
 // Difference says that some clients get another verdict at a target.
 type Difference struct {
@@ -29,8 +34,17 @@ type Difference struct {
 // Compare returns the connections that end or begin from one revision to the next. Those of a client that is added or
 // removed do not count. isComplete is false if there are too many to try them all.
 func Compare(before, after *Network) (_ []Difference, isComplete bool) {
-	c := comparison{before: before, after: after, affected: findAffected(before, after), exposures: map[Server]exposure{}}
+	return newComparison(before, after).run()
+}
+
+func newComparison(before, after *Network) *comparison {
+	c := &comparison{before: before, after: after, affected: findAffected(before, after), exposures: map[Server]exposure{}}
 	c.findClients()
+	return c
+}
+
+func (c *comparison) run() (_ []Difference, isComplete bool) {
+	before, after := c.before, c.after
 
 	hasClients := len(c.changedPods) > 0
 	all := slices.Concat(c.dialedIn(before, after, hasClients), c.dialedIn(after, before, hasClients))
@@ -74,6 +88,7 @@ type comparison struct {
 	pods, changedPods []schema.Name // sorted
 	nodes             []string
 	outsiders         []schema.AddrRange
+	partition         partition // of outsiders
 
 	exposures map[Server]exposure
 	questions int
@@ -100,6 +115,7 @@ func (c *comparison) findClients() {
 		client, host := c.before.locate(Client{Address: Sample(piece)})
 		return client != nil || host != nil
 	})
+	c.partition = newPartition(c.outsiders, c.before, c.after)
 }
 
 // podsFor returns the pods whose verdict at a target may differ.
@@ -144,13 +160,9 @@ func (c *comparison) compare(d dialed) {
 	}
 
 	// The reason of a difference is that of a stranger, or else that of its first client.
-	for _, piece := range c.outsiders {
-		if !d.isAffected || !c.mayRoute(piece, d.Target) {
-			continue
-		}
-
+	for piece, findings := range c.askOutsiders(d) {
 		client := Client{Address: Sample(piece)}
-		for _, found := range c.askOutsider(client, d) {
+		for _, found := range findings {
 			shared := add(client, found)
 			if last := len(shared.Addresses) - 1; last >= 0 && shared.Addresses[last].Last.Next() == piece.First {
 				shared.Addresses[last].Last = piece.Last
@@ -178,6 +190,38 @@ func (c *comparison) compare(d dialed) {
 	}
 }
 
+// askOutsiders yields the pieces of the outside that have differences at a target. It asks about one piece of each class.
+func (c *comparison) askOutsiders(d dialed) iter.Seq2[schema.AddrRange, []finding] {
+	return func(yield func(schema.AddrRange, []finding) bool) {
+		if !d.isAffected {
+			return
+		}
+
+		mayRoute := c.mayRoute(d.Target)
+		var classes []int
+		known := map[int][]finding{}
+
+		for i, piece := range c.outsiders {
+			if !mayRoute(piece) {
+				continue
+			}
+			if classes == nil {
+				classes = c.partition.classesAt(d.Target, c.before, c.after)
+				c.questions += len(classes) / piecesPerQuestion
+			}
+
+			findings, isKnown := known[classes[i]]
+			if !isKnown {
+				findings = c.askOutsider(Client{Address: Sample(piece)}, d)
+				known[classes[i]] = findings
+			}
+			if len(findings) > 0 && !yield(piece, findings) {
+				return
+			}
+		}
+	}
+}
+
 // askOutsider returns the differences for an outside client. Its verdict is unknown if it depends on the node that gets
 // the packets. That can be so in both revisions although a pod has left that node, so each node is then asked by itself.
 func (c *comparison) askOutsider(client Client, d dialed) (out []finding) {
@@ -196,19 +240,20 @@ func (c *comparison) askOutsider(client Client, d dialed) (out []finding) {
 	return out
 }
 
-// mayRoute reports whether an outside host can get to a target in one of the revisions, as far as the Cluster is concerned.
-func (c *comparison) mayRoute(piece schema.AddrRange, t Target) bool {
+// mayRoute returns a test of whether an outside host can get to a target in one of the revisions, as far as the Cluster is concerned.
+func (c *comparison) mayRoute(t Target) func(schema.AddrRange) bool {
 	if t.Address.IsValid() {
-		return t.Address.Is4() == piece.First.Is4()
+		return func(piece schema.AddrRange) bool { return t.Address.Is4() == piece.First.Is4() }
 	}
 
-	contains := func(p netip.Prefix) bool { return p.Contains(piece.First) }
-	admits := func(n *Network) bool {
+	isOpen := t.Pod.Name == "" && t.Service.Name == ""
+	var listed []netip.Prefix
+	for _, n := range []*Network{c.before, c.after} {
 		cluster := n.config.Cluster
-		return t.Pod.Name == "" && t.Service.Name == "" || n.pods[t.Pod] != nil && n.pods[t.Pod].HostNetwork || !cluster.Masquerade.Enabled ||
-			slices.ContainsFunc(cluster.ClientCIDRs, contains) || slices.ContainsFunc(cluster.Masquerade.Exclude, contains)
+		isOpen = isOpen || n.pods[t.Pod] != nil && n.pods[t.Pod].HostNetwork || !cluster.Masquerade.Enabled
+		listed = slices.Concat(listed, cluster.ClientCIDRs, cluster.Masquerade.Exclude)
 	}
-	return admits(c.before) || admits(c.after)
+	return func(piece schema.AddrRange) bool { return isOpen || view.Owns(listed, piece.First) }
 }
 
 // finding is the difference for one client.

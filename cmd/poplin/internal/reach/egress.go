@@ -12,7 +12,7 @@ import (
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
-// blocksPerQuestion is about the number of ipBlocks that can be tried in the time of one question.
+// blocksPerQuestion is about the number of rules and exceptions that can be tried in the time of one question.
 const blocksPerQuestion = 100
 
 // undialable has the ranges in which no outside server is. Unlike unusable, it leaves out the prefix of NAT64.
@@ -39,8 +39,10 @@ func (c *comparison) compareEgress() bool {
 	reserved := c.reservedRanges()
 	for _, g := range groups {
 		var blocks []netip.Prefix
+		scanned := 0
 		for _, p := range slices.Concat(g.before, g.after) {
 			blocks = appendBlocks(blocks, p.Egress.Rules)
+			scanned += countScanned(p.Egress.Rules)
 		}
 
 		for _, family := range c.after.families() {
@@ -51,12 +53,25 @@ func (c *comparison) compareEgress() bool {
 
 				if a := outsideHostIn(piece, reserved); a.IsValid() {
 					asked := c.compareOutside(g, piece, a)
-					c.questions += (asked + 1) * (1 + len(blocks)/blocksPerQuestion)
+					c.questions += (asked + 1) * (1 + scanned/blocksPerQuestion)
 				}
 			}
 		}
 	}
 	return true
+}
+
+// countScanned returns the number of rules and exceptions. A question tries each of them, but finds other ipBlocks by an index.
+func countScanned(rules []schema.PolicyRule) int {
+	n := len(rules)
+	for _, rule := range rules {
+		for _, entry := range rule.Peers {
+			if entry.Block != nil {
+				n += len(entry.Block.Except)
+			}
+		}
+	}
+	return n
 }
 
 // egressGroups groups the affected pods by their enforced egress policies. It leaves out those whose rules stay the same.

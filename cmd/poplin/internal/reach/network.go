@@ -18,6 +18,7 @@
 //	trace.go     the nodes and policies that a way passes, for `poplin explain packet`
 //	targets.go   everything that a client can dial, and where it leads
 //	clients.go   the clients that the documents tell apart
+//	outsiders.go the outside clients that get the same answers
 //	words.go     the documents that open a way
 //	affected.go  the clients and targets that a change concerns
 //	compare.go   the connections that end or begin from one revision to the next

@@ -121,7 +121,7 @@ func (q question) stopsIn(other *Network) bool {
 
 // allGrants returns the grants for each address that the peer may have.
 func (q question) allGrants(onPort bool) (out []policy.Grant) {
-	for _, a := range q.samples(q.peer.address, q.blocks()) {
+	for _, a := range q.samples(q.peer.address, q.blocks) {
 		out = append(out, q.grants(a, onPort)...)
 	}
 	return out

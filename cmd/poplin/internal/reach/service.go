@@ -116,11 +116,11 @@ func (p packet) dialHeadless(s *schema.Service, number uint16) (out Answer) {
 	for _, port := range ports {
 		for _, t := range p.withReserves(s, p.endpointsOf(s, port, p.family, nil)) {
 			t.Address = netip.AddrPortFrom(t.Address.Addr(), number)
-			all = lists.AppendNew(all, t)
+			all = append(all, t)
 		}
 	}
 
-	for _, t := range all {
+	for _, t := range distinct(all) {
 		e := p.endpointOf(t)
 		out = append(out, p.meets(p.checkProbes(s, e)).send(e)...)
 	}

@@ -149,7 +149,7 @@ func (n *Network) Servers(t Target) (out []Server, path string) {
 		if s, port := n.backendOf(route.Backend); port.Port != 0 {
 			out = n.serversOf(s, port)
 		}
-		return lists.AppendNew(nil, out...), n.webIndex().compiled[route].Target(t.URL.Path)
+		return distinct(out), n.webIndex().compiled[route].Target(t.URL.Path)
 	}
 
 	if server := n.pods[t.Pod]; server != nil {
@@ -164,14 +164,14 @@ func (n *Network) Servers(t Target) (out []Server, path string) {
 	}
 
 	if s, port := n.frontendAt(t); port.Port != 0 {
-		return lists.AppendNew(nil, n.serversOf(s, port)...), ""
+		return distinct(n.serversOf(s, port)), ""
 	}
 	if s := lists.Search(n.config.Services, t.Service); s != nil && len(s.Selector) > 0 { // nothing translates its port
 		for _, server := range n.serversOf(s, anyPort(t.Protocol)) {
 			server.Port = t.Port
-			out = lists.AppendNew(out, server)
+			out = append(out, server)
 		}
-		return out, ""
+		return distinct(out), ""
 	}
 
 	// A host dials its own ports, and the addresses of all Services, without a check that would end the way early.
@@ -182,11 +182,21 @@ func (n *Network) Servers(t Target) (out []Server, path string) {
 
 		for _, w := range n.Ask(Client{Node: host.name}, t) {
 			if w.Server != (Server{}) {
-				out = lists.AppendNew(out, w.Server)
+				out = append(out, w.Server)
 			}
 		}
 	}
-	return out, ""
+	return distinct(out), ""
+}
+
+// distinct removes the repetitions from a list, in place. It is for lists that may have an element for each endpoint.
+func distinct[T comparable](list []T) []T {
+	isKnown := make(map[T]bool, len(list))
+	return slices.DeleteFunc(list, func(v T) bool {
+		wasKnown := isKnown[v]
+		isKnown[v] = true
+		return wasKnown
+	})
 }
 
 // frontendAt returns the Service whose address or node port a target is, and its port. That is zero if there is none.

@@ -151,7 +151,7 @@ func (p *proof) intrudes(c reach.Client, w reach.Way) bool {
 	isItself := c.Pod.Name != "" && w.Server.Pod == c.Pod
 	isOtherPath := p.path != "" && w.Path != "" && w.Path != p.path
 
-	isServer := p.isOnlyURL || slices.Contains(p.servers, w.Server)
+	isServer := p.isOnlyURL || p.isServer[w.Server]
 
 	return w.Verdict != api.Fails && !w.IsUnstoppable && !isItself && !isOtherPath && isServer
 }

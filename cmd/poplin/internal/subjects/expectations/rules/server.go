@@ -20,7 +20,8 @@ type destination struct {
 	// needsDNS says that pods look the name up.
 	needsDNS bool
 
-	servers []reach.Server
+	servers  []reach.Server
+	isServer map[reach.Server]bool
 	// path is what the servers get for a URL, or "".
 	path string
 	// isOnlyURL says that the route of a URL redirects, or leads out of the cluster. The URL is then the only way.
@@ -59,10 +60,15 @@ func (w *world) findDestination(e *schema.Expectation) (d destination, err error
 		return d, err
 	}
 
+	d.isServer = map[reach.Server]bool{}
 	for _, t := range d.named {
 		var servers []reach.Server
 		servers, d.path = w.network.Servers(t)
-		d.servers = lists.AppendNew(d.servers, servers...)
+		for _, s := range servers {
+			if !d.isServer[s] {
+				d.servers, d.isServer[s] = append(d.servers, s), true
+			}
+		}
 	}
 	if len(d.servers) == 0 {
 		return d, errors.New("it leads to no server that the documents know")

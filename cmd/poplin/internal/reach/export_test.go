@@ -1,0 +1,15 @@
+package reach
+
+// CompareCounting is Compare, and returns the number of its questions. With asksEach, no outside client reuses an answer.
+func CompareCounting(before, after *Network, asksEach bool) (_ []Difference, questions int) {
+	c := newComparison(before, after)
+	if asksEach {
+		for i := range c.partition.classes {
+			c.partition.last++
+			c.partition.classes[i] = c.partition.last
+		}
+	}
+
+	found, _ := c.run()
+	return found, c.questions
+}
