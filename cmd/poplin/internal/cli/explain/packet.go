@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,6 +16,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/schema"
 )
+
+// maxRows is how many servers of each verdict, and paths of each outcome, the text has. JSON has all.
+const maxRows = 20
 
 func newExplainPacketCommand() *cobra.Command {
 	var output, runDir, from, to string
@@ -108,12 +112,14 @@ func writeVerdict(w io.Writer, trace api.PacketExplanation) error {
 
 	var remedies []string
 	fmt.Fprintln(t, "\nSERVER\tVERDICT\tREASON")
-	for _, way := range trace.Reach.Ways {
+	ways, omitted := shorten(trace.Reach.Ways, func(way api.ReachWay) string { return string(way.Verdict) })
+	for _, way := range ways {
 		display.Printf(t, "%s\t%s\t%s\n", display.OrDash(way.Server), way.Verdict, way.Reason)
 		if way.Remedy != "" && !slices.Contains(remedies, way.Remedy) {
 			remedies = append(remedies, way.Remedy)
 		}
 	}
+	writeOmitted(t, "server", omitted)
 	for _, remedy := range remedies {
 		display.Printf(t, "Remedy: %s\n", remedy)
 	}
@@ -149,14 +155,39 @@ func writeTrace(w io.Writer, trace api.PacketExplanation) error {
 	if slices.ContainsFunc(trace.Paths, arrives) {
 		fmt.Fprintln(t, "SHARE\tDESTINATION\tENDPOINT\tVIA\tSOURCE ADDRESS\tMESSAGE")
 	}
-	for _, path := range trace.Paths {
+	paths, omitted := shorten(trace.Paths, func(path api.PacketPath) string { return path.Outcome })
+	for _, path := range paths {
 		if arrives(path) {
 			writePath(t, trace, path)
 		} else {
 			display.Printf(t, "%s\t%s: %s\n", percent(path.Share), path.Outcome, path.Reason)
 		}
 	}
+	writeOmitted(t, "path", omitted)
 	return t.Flush()
+}
+
+// shorten returns the first rows of each kind, so that many that pass hide none that fails. It counts the others by kind.
+func shorten[T any](rows []T, kindOf func(T) string) (kept []T, omitted map[string]int) {
+	counts := map[string]int{}
+	omitted = map[string]int{}
+
+	for _, row := range rows {
+		kind := kindOf(row)
+		if counts[kind]++; counts[kind] <= maxRows {
+			kept = append(kept, row)
+		} else {
+			omitted[kind]++
+		}
+	}
+	return kept, omitted
+}
+
+// writeOmitted prints a line for each kind of which shorten has left rows out.
+func writeOmitted(w io.Writer, noun string, omitted map[string]int) {
+	for _, kind := range slices.Sorted(maps.Keys(omitted)) {
+		display.Printf(w, "and %s (%s); -o json lists all\n", schema.Plural(omitted[kind], "more "+noun), kind)
+	}
 }
 
 func writePath(w io.Writer, trace api.PacketExplanation, path api.PacketPath) {
