@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // size is the number of elements for the pods of a node. It grows with the product of these pods and the
@@ -45,14 +46,17 @@ func (s size) problems() []record.Problem {
 // CheckSize returns an error for users if the policies would exceed the limits of a node while all pods
 // run. c has the containers of all nodes among its pods.
 func CheckSize(c *schema.Config, node string) error {
-	if estimate(c, node).tooLarge() {
+	if estimate(c, node, true).tooLarge() && estimate(c, node, false).tooLarge() {
 		return fmt.Errorf("%s (%s)", beyondLimits, sizeRemedy)
 	}
 	return nil
 }
 
 // estimate returns the size on a node if all pods of a revision run.
-func estimate(c *schema.Config, node string) size {
+//
+// With isBound, the result may be too high. It then takes each profile for an identity, and tries only the selectors that the
+// node's pods need. Finding the real identities costs profiles times all selectors: 1.5 s for 2,000 of each.
+func estimate(c *schema.Config, node string, isBound bool) size {
 	var addresses []netip.Addr // one of each family
 	for _, f := range schema.Families() {
 		if slices.ContainsFunc(c.Cluster.PodCIDRs, func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) == f }) {
@@ -61,14 +65,23 @@ func estimate(c *schema.Config, node string) size {
 	}
 
 	x := newIdentities(c)
+	if isBound {
+		x.keepSelectorsOf(lists.Filter(c.Pods, func(p *schema.Pod) bool { return p.NodeName == node }))
+	}
+
 	live := map[*identity]bool{}
+	profiles := map[string]bool{}
 	var local []addressedPod
 	for _, p := range c.Pods {
 		if p.HostNetwork {
 			continue
 		}
 
-		live[x.of(p, netip.Addr{})] = true
+		if !isBound {
+			live[x.of(p, netip.Addr{})] = true
+		} else if profile := x.profile(p) + x.namedPorts(p); !profiles[profile] {
+			profiles[profile], live[new(*x.of(p, netip.Addr{}))] = true, true
+		}
 		if p.NodeName == node {
 			local = append(local, addressedPod{p, addresses})
 		}
@@ -77,4 +90,31 @@ func estimate(c *schema.Config, node string) size {
 	w := newGrantWriter(x, live, nil)
 	w.groups(local)
 	return w.size()
+}
+
+// keepSelectorsOf drops the selectors that no policy of some pods has.
+func (x *identities) keepSelectorsOf(pods []*schema.Pod) {
+	isUsed := map[*selector]bool{}
+	for _, d := range Directions() {
+		policies := map[*schema.NetworkPolicy]bool{}
+		for _, pod := range pods {
+			for _, p := range x.rules.Isolating(d, pod) {
+				policies[p] = true
+			}
+		}
+
+		for p := range policies {
+			for i := range d.Of(p).Rules {
+				for _, s := range x.byRule[&d.Of(p).Rules[i]] {
+					isUsed[s] = true
+				}
+			}
+		}
+	}
+
+	isUnused := func(s *selector) bool { return !isUsed[s] }
+	x.across = slices.DeleteFunc(x.across, isUnused)
+	for namespace, list := range x.inNamespace {
+		x.inNamespace[namespace] = slices.DeleteFunc(list, isUnused)
+	}
 }
