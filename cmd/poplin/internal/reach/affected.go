@@ -141,14 +141,14 @@ type dialed struct {
 	isAffected bool
 }
 
-// dialedIn returns what clients can dial in one revision, other than the programs of hosts. Unless isComplete, it has only
+// dialedIn yields what clients can dial in one revision, other than the programs of hosts. Unless isComplete, it yields only
 // what the change affects.
-func (a affected) dialedIn(n, other *Network, isComplete bool) (out []dialed) {
+func (a affected) dialedIn(n, other *Network, isComplete bool, yield func(dialed)) {
 	add := func(isAffected bool, e entrance) {
 		if isAffected = isAffected || a.isAll; isAffected || isComplete {
 			isSpare := e.kind == NodePort && e.service.IsSpareNodePort(e.port.Protocol, e.port.NodePort)
 			for _, t := range n.targetsAt(e) {
-				out = append(out, dialed{Target: t, isUnused: isSpare, isAffected: isAffected})
+				yield(dialed{Target: t, isUnused: isSpare, isAffected: isAffected})
 			}
 		}
 	}
@@ -178,7 +178,6 @@ func (a affected) dialedIn(n, other *Network, isComplete bool) (out []dialed) {
 		isSame := !a.routes || reflect.DeepEqual(withoutPlace(r), withoutPlace(other.RouteOf(u)))
 		add(!isSame || a.proxies || a.services[r.Backend.Service], entrance{target: Target{URL: u}})
 	}
-	return out
 }
 
 // resolverPorts returns the ports of the cluster's DNS. Only the policies of its clients matter there.
@@ -201,35 +200,28 @@ func withoutPlace(r *schema.Route) (out schema.Route) {
 	return out
 }
 
-// hostPorts returns the ports of the hosts' own programs, as ranges that no document tells apart. It leaves out those that are
+// hostPorts yields the ports of a host's own programs, as ranges that no document tells apart. It leaves out those that are
 // node ports or host ports in one of the revisions.
-func (a affected) hostPorts(before, after *Network) (out []dialed) {
-	for _, host := range after.managedNodes() {
-		if before.node(host.name) == nil {
-			continue
-		}
-
-		used, taken := slices.Concat(before.usedPorts(host.name), after.usedPorts(host.name)), map[port]bool{}
-		cuts := slices.Concat(used, before.namedPorts(), after.namedPorts())
-		for _, n := range []*Network{before, after} {
-			for _, at := range n.frontendPorts(host.name) {
-				cuts, taken[at] = append(cuts, portRange(at)), true
-			}
-		}
-
-		for _, r := range splitPorts(cuts) {
-			isUsed := slices.ContainsFunc(used, func(p schema.Ports) bool { return p.Protocol == r.Protocol && p.Contains(r.First) })
-			d := dialed{isProgram: true, isUnused: !isUsed, isAffected: a.isAll || a.hosts}
-			d.Target = Target{Node: host.name, Protocol: r.Protocol, Port: r.First}
-			if r.Last > r.First {
-				d.lastPort = r.Last
-			}
-			if !taken[port{r.Protocol, r.First}] {
-				out = append(out, d)
-			}
+func (a affected) hostPorts(before, after *Network, host string, yield func(dialed)) {
+	used, taken := slices.Concat(before.usedPorts(host), after.usedPorts(host)), map[port]bool{}
+	cuts := slices.Concat(used, before.namedPorts(), after.namedPorts())
+	for _, n := range []*Network{before, after} {
+		for _, at := range n.frontendPorts(host) {
+			cuts, taken[at] = append(cuts, portRange(at)), true
 		}
 	}
-	return out
+
+	for _, r := range splitPorts(cuts) {
+		isUsed := slices.ContainsFunc(used, func(p schema.Ports) bool { return p.Protocol == r.Protocol && p.Contains(r.First) })
+		d := dialed{isProgram: true, isUnused: !isUsed, isAffected: a.isAll || a.hosts}
+		d.Target = Target{Node: host, Protocol: r.Protocol, Port: r.First}
+		if r.Last > r.First {
+			d.lastPort = r.Last
+		}
+		if !taken[port{r.Protocol, r.First}] {
+			yield(d)
+		}
+	}
 }
 
 func portRange(p port) schema.Ports {

@@ -44,27 +44,7 @@ func newComparison(before, after *Network) *comparison {
 }
 
 func (c *comparison) run() (_ []Difference, isComplete bool) {
-	before, after := c.before, c.after
-
-	hasClients := len(c.changedPods) > 0
-	all := slices.Concat(c.dialedIn(before, after, hasClients), c.dialedIn(after, before, hasClients))
-	if c.isAll || c.hosts || hasClients {
-		all = append(all, c.hostPorts(before, after)...)
-	}
-	all = slices.Concat(all, before.resolverPorts(), after.resolverPorts())
-
-	var targets []dialed
-	index := map[Target]int{}
-	for _, d := range all {
-		i, isKnown := index[d.Target]
-		if !isKnown {
-			index[d.Target], targets = len(targets), append(targets, d)
-			continue
-		}
-		targets[i].isAffected = targets[i].isAffected || d.isAffected
-		targets[i].isUnused = targets[i].isUnused && d.isUnused
-	}
-
+	targets := c.findTargets()
 	for _, isAffected := range []bool{true, false} {
 		for _, d := range targets {
 			if c.questions > maxQuestions {
@@ -78,6 +58,40 @@ func (c *comparison) run() (_ []Difference, isComplete bool) {
 
 	isComplete = c.compareEgress()
 	return c.found, isComplete
+}
+
+// findTargets returns what clients dial in either revision. Each port of each node is a target, so it leaves out the affected
+// ones that come too late for maxQuestions.
+func (c *comparison) findTargets() (targets []dialed) {
+	index := map[Target]int{}
+	questions := 0 // those about the nodes as clients
+	isFull := func() bool { return questions > maxQuestions+2*len(c.nodes) }
+
+	add := func(d dialed) {
+		if i, isKnown := index[d.Target]; isKnown {
+			targets[i].isAffected = targets[i].isAffected || d.isAffected
+			targets[i].isUnused = targets[i].isUnused && d.isUnused
+		} else if !isFull() {
+			index[d.Target], targets = len(targets), append(targets, d)
+			if d.isAffected {
+				questions += 2 * len(c.nodes)
+			}
+		}
+	}
+
+	hasClients := len(c.changedPods) > 0
+	c.dialedIn(c.before, c.after, hasClients, add)
+	c.dialedIn(c.after, c.before, hasClients, add)
+
+	for _, host := range c.nodes {
+		if (c.isAll || c.hosts || hasClients) && !isFull() {
+			c.hostPorts(c.before, c.after, host, add)
+		}
+	}
+	for _, d := range slices.Concat(c.before.resolverPorts(), c.after.resolverPorts()) {
+		add(d)
+	}
+	return targets
 }
 
 // comparison has the clients that both revisions have, and collects the differences.

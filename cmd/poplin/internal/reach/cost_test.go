@@ -86,3 +86,17 @@ func TestQuestionsAboutLongLists(t *testing.T) {
 		}
 	}
 }
+
+// TestTargetsOfManyNodes checks that a comparison does not keep each port of each node, if it cannot ask about them all.
+func TestTargetsOfManyNodes(t *testing.T) {
+	const node = "---\n{apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: n#}, spec: {addresses: [192.168.@]}}\n"
+
+	count := func(n int) int {
+		firewall := "firewall: {mode: enforce, allow: [" + goldentest.Repeat(n, "{ports: [1#]}, ") + "]}"
+		documents := fmt.Sprintf(cluster, firewall, "ingress: []", "") + goldentest.Repeat(n, node)
+		return reach.CountTargets(network(t, documents), network(t, strings.Replace(documents, "enforce", "audit", 1)))
+	}
+	if small, large := count(20), count(200); large > 15*small {
+		t.Errorf("%d targets for 20 nodes and entries, and %d for 200", small, large)
+	}
+}

@@ -13,3 +13,6 @@ func CompareCounting(before, after *Network, asksEach bool) (_ []Difference, que
 	found, _ := c.run()
 	return found, c.questions
 }
+
+// CountTargets returns the number of targets that a comparison keeps.
+func CountTargets(before, after *Network) int { return len(newComparison(before, after).findTargets()) }
