@@ -27,8 +27,8 @@ type sample struct {
 
 // agent runs in the hosts and pods of the measured clusters. It is a server
 // ("serve", "files", "names ADDRESS", "peer NODE FILE", "copies NODES", "web ADDRESS"), or a client that prints one sample
-// ("connect|tcp|late|udp|trip ADDRESS NUMBER WHILE", "download|upload PROTOCOL PORT SIZE"), a load ("requests URL NUMBER WHILE")
-// or the times of a change ("route FROM TO HOST").
+// ("connect|tcp|late|udp|trip ADDRESS NUMBER WHILE", "download|upload PROTOCOL PORT SIZE"), a load ("requests URL NUMBER WHILE"),
+// the times of a change ("route FROM TO HOST"), or the expense of a command ("time|time-with-daemon DIR COMMAND...").
 func agent(args []string, out io.Writer) error {
 	switch {
 	case args[0] == "serve":
@@ -47,6 +47,8 @@ func agent(args []string, out io.Writer) error {
 		return transferFile(args[0] == "upload", args[1], args[2], args[3], out)
 	case args[0] == "route" && len(args) == 4:
 		return awaitRoute(args[1], args[2], args[3], out)
+	case (args[0] == "time" || args[0] == "time-with-daemon") && len(args) > 2:
+		return timeCommand(args[1], args[2:], args[0] != "time", out)
 	case args[0] == "names" && len(args) == 2:
 		return dns.ListenAndServe(args[1], "udp", dns.HandlerFunc(answerName))
 	}

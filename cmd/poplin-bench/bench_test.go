@@ -7,6 +7,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
@@ -49,6 +50,9 @@ func TestBenchmarks(t *testing.T) {
 	})
 	t.Run("cost", func(t *testing.T) {
 		runBenchmark(t, "cost", 8, 1)
+	})
+	t.Run("scale", func(t *testing.T) {
+		runBenchmark(t, "scale", len(inputs)*len(scaleCommands), 6)
 	})
 	t.Run("policy", func(t *testing.T) {
 		hosttest.Need(t, "nft")
@@ -123,6 +127,26 @@ func TestShopDocuments(t *testing.T) {
 	config, diagnostics := parser.New().Parse(files)
 	if config == nil || len(config.Services) != s.services || len(config.Pods) != maxDaemons*len(shopApps) {
 		t.Errorf("%v", diagnostics)
+	}
+}
+
+// TestScaleDocuments checks that both revisions of each input are valid, and that they differ.
+func TestScaleDocuments(t *testing.T) {
+	for _, in := range inputs {
+		base, edited := in.files(20, false), in.files(20, true)
+		if maps.Equal(base, edited) {
+			t.Errorf("%s: nothing is edited", in.name)
+		}
+
+		for _, documents := range []map[string]string{base, edited} {
+			var files []schema.File
+			for name, text := range documents {
+				files = append(files, schema.File{Path: name, Content: []byte(text)})
+			}
+			if config, diagnostics := parser.New().Parse(files); config == nil {
+				t.Errorf("%s: %v", in.name, diagnostics)
+			}
+		}
 	}
 }
 

@@ -11,6 +11,7 @@
 //	go run ./cmd/poplin-bench policy
 //	go run ./cmd/poplin-bench firewall
 //	go run ./cmd/poplin-bench cost [--base PROGRAM] [lan-NODES|mesh-NODES]...
+//	go run ./cmd/poplin-bench scale [INPUT|COMMAND]...
 //	go run ./cmd/poplin-bench ingress
 //	go run ./cmd/poplin-bench page [--screenshots DIR] [NODESxSERVICES]...
 //	go run ./cmd/poplin-bench kube-proxy --kubernetes DIR [SERVICESxENDPOINTS]...
@@ -18,6 +19,7 @@
 // kube-proxy compares Poplin with that program. It needs root, and builds its own network.
 // ingress compares poplin-ingress with Caddy and nginx. It needs root, and runs in a network namespace of its own.
 // cost measures the start of a cluster and its cost at rest, in one cluster at a time.
+// scale measures commands at a usual size of their input and at ten times that, in one cluster at a time.
 // page measures the web page of poplin ui in Chromium, in one cluster at a time.
 //
 // Each column of the table is a separate cluster. The compared clusters run at
@@ -77,7 +79,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return agent(args[1:], out)
 	}
 	b := &bench{while: time.Second, modes: []string{"iptables-legacy", "nftables"}}
-	const usage = "poplin-bench services|overlay|dns|sync|policy|firewall|cost|ingress|page|kube-proxy [flags] [COLUMN]..."
+	const usage = "poplin-bench services|overlay|dns|sync|policy|firewall|cost|scale|ingress|page|kube-proxy [flags] [COLUMN]..."
 	flags := flag.NewFlagSet(usage, flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
@@ -90,11 +92,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&b.screenshots, "screenshots", "", "save pictures of the page in `directory`")
 	measure := map[string]func(context.Context, []string) error{
 		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy,
-		"firewall": b.firewall, "cost": b.cost, "ingress": b.ingress, "page": b.page, "kube-proxy": b.kubeProxy,
+		"firewall": b.firewall, "cost": b.cost, "scale": b.scale, "ingress": b.ingress, "page": b.page, "kube-proxy": b.kubeProxy,
 	}
 	if len(args) == 0 || measure[args[0]] == nil {
 		flags.Usage()
-		return errors.New("want services, overlay, dns, sync, policy, firewall, cost, ingress, page or kube-proxy")
+		return errors.New("want services, overlay, dns, sync, policy, firewall, cost, scale, ingress, page or kube-proxy")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
