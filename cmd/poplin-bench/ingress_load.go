@@ -71,22 +71,39 @@ func connectTo(address *url.URL) (net.Conn, error) {
 }
 
 // repeatRequest returns the latency of each request in ms. A request that fails is an error.
-func repeatRequest(conn net.Conn, method string, address *url.URL, end time.Time) (latencies []float64, err error) {
+// If a response has Connection: close, the next request gets a new connection, whose handshake counts for its latency.
+func repeatRequest(conn net.Conn, method string, address *url.URL, end time.Time) (latencies []float64, _ error) {
 	header := " / HTTP/1.1\r\nHost: " + address.Host + "\r\n"
 	if address.User != nil {
 		header += "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(address.User.String())) + "\r\n"
 	}
 
-	reader := bufio.NewReader(conn)
 	request := []byte("GET" + header + "\r\n")
 	if method == http.MethodPost {
 		request = []byte("POST" + header + "Content-Length: 3\r\n\r\na=1")
 	}
+
+	for start := time.Now(); ; {
+		some, err := repeatUntilClosed(conn, request, start, end)
+		latencies = append(latencies, some...)
+		conn.Close()
+
+		if start = time.Now(); err != nil || !start.Before(end) {
+			return latencies, err
+		}
+		if conn, err = connectTo(address); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// repeatUntilClosed sends a request until end, or until the server closes the connection. It returns the latencies.
+func repeatUntilClosed(conn net.Conn, request []byte, start, end time.Time) (latencies []float64, _ error) {
 	if err := conn.SetDeadline(end.Add(time.Minute)); err != nil {
 		return nil, err
 	}
 
-	for start := time.Now(); start.Before(end) || latencies == nil; start = time.Now() {
+	for reader := bufio.NewReader(conn); ; {
 		if _, err := conn.Write(request); err != nil {
 			return nil, err
 		}
@@ -102,7 +119,10 @@ func repeatRequest(conn net.Conn, method string, address *url.URL, end time.Time
 		if response.StatusCode != http.StatusOK || size != pageSize {
 			return nil, fmt.Errorf("the response is %s with %d bytes", response.Status, size)
 		}
+
 		latencies = append(latencies, time.Since(start).Seconds()*1000)
+		if start = time.Now(); response.Close || !start.Before(end) {
+			return latencies, nil
+		}
 	}
-	return latencies, nil
 }
