@@ -2,6 +2,7 @@
 package display
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -141,8 +142,22 @@ func OriginText(o api.Origin) string {
 	return cmp.Or(schema.Place{File: o.File, Line: o.Line}.String(), "-")
 }
 
-// NewTable returns a writer that aligns the cells between tabs when it is flushed.
-func NewTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 2, ' ', 0) }
+// Table is a writer that aligns the cells between tabs. Its text is complete only after Flush.
+type Table struct {
+	cells *tabwriter.Writer
+	out   *bufio.Writer // tabwriter writes each cell and each gap by itself
+}
+
+// NewTable returns a Table that writes to w.
+func NewTable(w io.Writer) Table {
+	out := bufio.NewWriter(w)
+	return Table{cells: tabwriter.NewWriter(out, 0, 8, 2, ' ', 0), out: out}
+}
+
+func (t Table) Write(text []byte) (int, error) { return t.cells.Write(text) }
+
+// Flush writes the remaining text. Lines that follow are aligned as a new table.
+func (t Table) Flush() error { return cmp.Or(t.cells.Flush(), t.out.Flush()) }
 
 // WriteOmitted ends a list that was cut, if omitted is positive.
 func WriteOmitted(w io.Writer, indent string, omitted int) (err error) {
