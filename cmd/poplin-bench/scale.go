@@ -172,7 +172,7 @@ func (r *scaleRun) reload(ctx context.Context, documents map[string]string) (exp
 	if err := errors.Join(writeTree(r.lab.dir, documents), r.lab.put(".revision", revision)); err != nil {
 		return expense{}, err
 	}
-	return r.run(ctx, true, "sh", "-c", "poplin reload && poplin wait revision --timeout 5m "+revision)
+	return r.run(ctx, true, "sh", "-c", "poplin reload && poplin wait revision --timeout 2m "+revision)
 }
 
 // cheapest runs a command up to three times, while that takes less than 0.3 s of processor time. It returns the fastest run.

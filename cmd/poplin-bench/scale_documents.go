@@ -53,7 +53,7 @@ func (in input) files(items int, edited bool) map[string]string {
 	in.add(d)
 
 	d.document("poplin/v1alpha1", "Cluster", "name: bench", "spec: {podCIDRs: [10.128.0.0/10], serviceCIDRs: [10.96.0.0/12], "+
-		"networkPolicy: enforce, removalLimit: 100%%, firewall: {mode: enforce, allow: [%s]}, %s}",
+		"overlay: {backend: vxlan}, networkPolicy: enforce, removalLimit: 100%%, firewall: {mode: enforce, allow: [%s]}, %s}",
 		strings.Join(d.allow, ", "), strings.Join(d.spec, ", "))
 
 	out := map[string]string{}
