@@ -108,6 +108,37 @@ func TestNewerRevisionDuringProbation(t *testing.T) {
 	s.wantHistory("revert applied, c withdrawn, typo rejected, b withdrawn, a applied")
 }
 
+// A harmless change is applied at once, but takes no change with it that is on probation or was rolled back.
+func TestHarmlessChangeBesideAProbation(t *testing.T) {
+	s := newFixture(t)
+	s.follower.EnableProbation("node-1", nil)
+	push := func(revision, services, ports string) {
+		files := network(services, 1, 2, 3)
+		firewall := "firewall: {mode: enforce, allow: [{ports: [" + ports + "]}]}, "
+		files["cluster.yaml"] = strings.Replace(files["cluster.yaml"], "rollout", firewall+"rollout", 1)
+		s.push(revision, files)
+	}
+
+	push("a", "10.96", "1")
+	push("b", "10.96", "1, 2")
+	s.wantRevisions("b", "", "")
+
+	push("c", "10.97", "1, 2")
+	first := s.try()
+	push("d", "10.97", "1, 2, 3")
+	s.follower.Confirm(first)
+	s.wantRevisions("b", "", "")
+
+	s.try()
+	s.follower.Try("") // the rollback
+	push("e", "10.97", "1, 2, 3, 4")
+	s.wantRevisions("b", "", "")
+
+	push("f", "10.96", "1, 2, 3")
+	s.wantRevisions("f", "", "")
+	s.wantHistory("f applied, e withdrawn, d withdrawn, c withdrawn, b applied, a applied")
+}
+
 func TestRevocationOutlastsRollbackAndHolds(t *testing.T) {
 	s := newRollout(t)
 	s.follower.SetHostCheck(hostGuard(func(_, next *schema.Config) string {

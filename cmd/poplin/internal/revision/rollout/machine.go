@@ -64,6 +64,8 @@ type Input struct {
 	// Confirmed is the network digest of the confirmed revision. Candidate is that of a newer
 	// revision that needs probation, or "".
 	Confirmed, Candidate string
+	// Extended is the digest of the former confirmed revision, if the step from there to Confirmed was Harmless, or "".
+	Extended string
 	// Refusal says why this node holds the candidate back, or is "".
 	Refusal string
 	// Forced says that the candidate asks to skip its probation.
@@ -169,14 +171,20 @@ func (s State) enter(phase record.Phase) State {
 }
 
 // begin forgets the last change. Its baseline stays, so that its damage does not become the next one.
+// A harmless change keeps a confirmation, on which a node that has missed both changes relies.
 func (s State) begin(in Input) State {
+	settled := record.PhaseAdopted
+	if s.Phase == record.PhaseConfirmed && s.Network == in.Extended {
+		settled = record.PhaseConfirmed
+	}
+
 	s = s.enter(record.PhasePreparing)
 	s.Alone = false
 	s.waited = 0
 
 	s.Verdict = record.Verdict{Network: in.Candidate, Phase: record.PhasePreparing, Attempt: 1}
 	if in.Candidate == "" {
-		s.Verdict = record.Verdict{Network: in.Confirmed, Phase: record.PhaseAdopted}
+		s.Verdict = record.Verdict{Network: in.Confirmed, Phase: settled}
 	}
 	return s
 }

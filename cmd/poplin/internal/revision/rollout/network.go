@@ -20,15 +20,15 @@ func Enabled(confirmed, next *schema.Config) bool {
 }
 
 // Needed reports whether a node must put the next revision on probation. It must not if the
-// revision changes nothing in the network that could be undone, or if the node is no member
-// before or after it.
+// revision changes nothing in the network that could be undone, if its changes are Harmless, or if
+// the node is no member before or after it.
 func Needed(confirmed, next *schema.Config, node string) bool {
 	if !Enabled(confirmed, next) || !IsMember(confirmed, node) || !IsMember(next, node) {
 		return false
 	}
 
 	before := Revoked(confirmed, next).ApplyTo(nil, confirmed) // no subject has a part in the network
-	return !SameNetwork(before, next) && digest(before, "") != digest(next, "")
+	return !SameNetwork(before, next) && !Harmless(before, next)
 }
 
 // Forced reports whether the next revision asks to skip its probation.
@@ -102,6 +102,8 @@ func writeFields(w io.Writer, path string, v reflect.Value) {
 		for i := range v.Len() {
 			writeFields(w, fmt.Sprintf("%s[%d]", path, i), v.Index(i))
 		}
+	case v.Type() == reflect.TypeFor[schema.Protocol]() && !v.Interface().(schema.Protocol).HasPorts(): // its String is "TCP"
+		fmt.Fprintf(w, "%s=%d\n", path, v.Interface())
 	default:
 		fmt.Fprintf(w, "%s=%v\n", path, v.Interface())
 	}

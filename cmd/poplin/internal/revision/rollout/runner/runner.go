@@ -57,9 +57,9 @@ type Runner struct {
 	published record.Verdict
 	// excluded has the peers that the pending change refuses, by the keys that they publish.
 	excluded []string
-	// network is the network digest of confirmed.
-	confirmed *schema.Config
-	network   string
+	// network is the network digest of confirmed, and extended is rollout.Input.Extended.
+	confirmed         *schema.Config
+	network, extended string
 }
 
 // New returns a Runner. Restore must be called before the follower is offered a revision.
@@ -88,6 +88,7 @@ func (r *Runner) step(in rollout.Input) (_ rollout.State, changed bool) {
 
 	progress := r.o.Documents.Progress()
 	in.Confirmed = r.networkOf(progress.Confirmed.Config)
+	in.Extended = r.extended
 	if !progress.Known { // the saved state waits for the revision that it is about
 		return rollout.State{}, r.publish(rollout.Step(r.current.State, in).Verdict)
 	}
@@ -133,6 +134,10 @@ func (r *Runner) confirm(network string, wasTried bool) {
 
 func (r *Runner) networkOf(confirmed *schema.Config) string {
 	if r.confirmed == nil || !rollout.SameNetwork(r.confirmed, confirmed) {
+		r.extended = ""
+		if r.current.State.Phase == record.PhaseConfirmed && r.confirmed != nil && rollout.Harmless(r.confirmed, confirmed) {
+			r.extended = r.network
+		}
 		r.network = rollout.Digest(confirmed)
 	}
 	r.confirmed = confirmed
