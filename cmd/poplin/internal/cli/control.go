@@ -11,8 +11,14 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
+
+// awaitDaemon shows that a command waits for the daemon, until the result is stopped.
+func awaitDaemon(c *cobra.Command) *waiting.Log {
+	return waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)
+}
 
 // newControlCommand returns a command that sends one request to the daemon.
 func newControlCommand(use, short, example string, args cobra.PositionalArgs, ask func(context.Context, *api.Client, []string) error) *cobra.Command {
@@ -28,8 +34,12 @@ func newControlCommand(use, short, example string, args cobra.PositionalArgs, as
 }
 
 func newReloadCommand() *cobra.Command {
-	c := newControlCommand("reload", "Make the daemon read the documents now", "poplin reload", cobra.NoArgs,
-		func(ctx context.Context, c *api.Client, _ []string) error { return c.Reload(ctx) })
+	var c *cobra.Command
+	c = newControlCommand("reload", "Make the daemon read the documents now", "poplin reload", cobra.NoArgs,
+		func(ctx context.Context, client *api.Client, _ []string) error {
+			defer awaitDaemon(c).Stop()
+			return client.Reload(ctx)
+		})
 
 	c.Long = `Make the daemon read the documents now, without waiting until the directory has
 been quiet for a second. Run it when all files are written. The daemon still
@@ -43,8 +53,10 @@ func newAckCommand() *cobra.Command {
 	var c *cobra.Command
 	c = newControlCommand("ack REVISION", "Accept a revision that is held back", "poplin ack main@4f2c9e1", cobra.ExactArgs(1),
 		func(ctx context.Context, client *api.Client, args []string) error {
+			log := awaitDaemon(c)
 			before, statusErr := client.Status(ctx)
 			err := client.Ack(ctx, args[0])
+			log.Stop()
 
 			switch {
 			case err != nil || statusErr != nil:
@@ -69,7 +81,9 @@ func newRetryCommand() *cobra.Command {
 	c = newControlCommand("retry [NAME...]", "Repeat failed orders of certificates now", "poplin retry shop.example.com",
 		cobra.ArbitraryArgs,
 		func(ctx context.Context, client *api.Client, names []string) error {
-			if err := client.RetryCertificates(ctx, names); err != nil {
+			log := awaitDaemon(c)
+			err := client.RetryCertificates(ctx, names)
+			if log.Stop(); err != nil {
 				return err
 			}
 
@@ -100,6 +114,8 @@ func newReleaseCommand() *cobra.Command {
 					return fmt.Errorf("nothing was released: %s is alive (use --yes to release anyway)", node)
 				}
 			}
+
+			defer awaitDaemon(c).Stop()
 			return client.Release(ctx, args[0])
 		})
 	c.Long = `Release the subnets that a node has claimed, or one of them, so that other nodes
@@ -134,6 +150,9 @@ func newRekeyCommand() *cobra.Command {
 	var c *cobra.Command
 	c = newControlCommand("rekey", "Replace the WireGuard key of this node", "poplin rekey", cobra.NoArgs,
 		func(ctx context.Context, client *api.Client, _ []string) error {
+			log := awaitDaemon(c)
+			defer log.Stop()
+
 			before, err := client.Status(ctx)
 			if err == nil && !force {
 				err = checkRekey(before)
@@ -147,7 +166,7 @@ func newRekeyCommand() *cobra.Command {
 			}
 
 			status, err := client.Status(ctx)
-			if err == nil && status.NextKey != "" && status.PublicKey == before.PublicKey {
+			if log.Stop(); err == nil && status.NextKey != "" && status.PublicKey == before.PublicKey {
 				display.Printf(c.ErrOrStderr(), "Commit this as spec.publicKey of Node %s. The node switches when it gets the commit.\n",
 					status.Node)
 				_, err = display.Printf(c.OutOrStdout(), "%s\n", status.NextKey)

@@ -35,6 +35,7 @@ A flag on the command line takes precedence. The filters of status pods and most
 flags of project have no variables.
 
 With --host [USER@]HOST or POPLIN_HOST, commands reach a node through your ssh.
+A command that waits for over two seconds prints the reason to standard error.
 
 Exit codes:
   0  success

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -59,8 +60,9 @@ that the trace cannot follow, such as those of iptables-legacy.`,
 			if err != nil {
 				return exit.With(exit.Usage, fmt.Errorf("--to: %w", err))
 			}
+			log := waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)
 			trace, err := api.NewClient(runDir).ExplainPacket(c.Context(), query)
-			if err != nil {
+			if log.Stop(); err != nil {
 				return exit.FromDaemon(err)
 			}
 			if output == "json" {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lab"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
 
@@ -95,7 +96,11 @@ func up(cmd *cobra.Command, o lab.Options, timeout time.Duration, withPage bool)
 	if err != nil {
 		return err
 	}
-	err = w.waitInSync(cmd.Context(), launched.Done(), timeout)
+
+	reasons := waiting.Start(cmd.ErrOrStderr(), "Waiting for the nodes")
+	err = w.waitInSync(cmd.Context(), launched.Done(), timeout, reasons)
+	reasons.Stop()
+
 	if !errors.Is(err, context.Canceled) {
 		err = errors.Join(err, writeLab(cmd.OutOrStdout(), w))
 		writeLabHints(cmd.OutOrStdout(), o, w.hosts, config)

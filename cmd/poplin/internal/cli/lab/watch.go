@@ -16,6 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lab"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/schema"
@@ -63,21 +64,23 @@ func newLabWatcher(ctx context.Context, o lab.Options, started time.Time) (*labW
 
 // waitInSync waits until every daemon is in sync and all agree about the
 // cluster. After the timeout it returns an error that lists what is missing.
-func (w *labWatcher) waitInSync(ctx context.Context, ended <-chan struct{}, timeout time.Duration) error {
+func (w *labWatcher) waitInSync(ctx context.Context, ended <-chan struct{}, timeout time.Duration, reasons *waiting.Log) error {
 	deadline := time.After(timeout)
 	for {
 		started := time.Now()
-		waiting := w.poll(ctx, nil)
-		if len(waiting) == 0 {
+		missing := w.poll(ctx, nil)
+		if len(missing) == 0 {
 			return nil
 		}
+
+		reasons.Set("Waiting for the nodes:\n" + strings.Join(missing, "\n"))
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-ended:
 			return errLabEnded
 		case <-deadline:
-			return fmt.Errorf("not in sync after %s: %s; see `poplin lab logs NODE`", timeout, strings.Join(waiting, "; "))
+			return fmt.Errorf("not in sync after %s: %s; see `poplin lab logs NODE`", timeout, strings.Join(missing, "; "))
 		case <-time.After(min(max(syncPoll, 3*time.Since(started)), slowPoll)):
 		}
 	}
@@ -103,7 +106,7 @@ func (w *labWatcher) follow(ctx context.Context, ended <-chan struct{}, out io.W
 // poll queries all daemons and returns what is still missing. It calls changed,
 // if not nil, for every node whose rowText has changed.
 func (w *labWatcher) poll(ctx context.Context, changed func(string, nodeRow)) []string {
-	var waiting []string
+	var missing []string
 	var statuses []api.Status
 	daemons := slices.DeleteFunc(slices.Clone(w.hosts), func(h lab.HostInfo) bool { return len(h.Daemon) == 0 })
 	for i, row := range w.query(ctx, daemons) {
@@ -116,21 +119,21 @@ func (w *labWatcher) poll(ctx context.Context, changed func(string, nodeRow)) []
 		w.rows[node] = row
 		statuses = append(statuses, row.status)
 		if row.state != stateInSync {
-			waiting = append(waiting, node+" "+row.state)
+			missing = append(missing, node+" "+row.state)
 		}
 		if changed != nil && ctx.Err() == nil && rowText(before) != rowText(row) {
 			changed(node, row)
 		}
 	}
-	if len(waiting) == 0 {
+	if len(missing) == 0 {
 		if text := progress.Disagreement(statuses); text != "" {
-			waiting = append(waiting, text)
+			missing = append(missing, text)
 		}
 		if text := progress.DescribeUnservedPod(statuses); text != "" && w.servers {
-			waiting = append(waiting, text)
+			missing = append(missing, text)
 		}
 	}
-	return waiting
+	return missing
 }
 
 // query returns the state of each daemon. It asks many at once, because each needs long on an overloaded machine.

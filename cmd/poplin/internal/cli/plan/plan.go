@@ -18,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
 	"github.com/poplin-net/poplin/schema"
@@ -277,7 +278,12 @@ func (p *planCommand) planOn(c *cobra.Command, h remote.Host, tree api.Tree) (ap
 	}
 	defer tunnel.Close()
 
-	return api.NewClientOver(tunnel.Dial).Plan(c.Context(), &tree)
+	return askDaemon(c, api.NewClientOver(tunnel.Dial), &tree)
+}
+
+func askDaemon(c *cobra.Command, client *api.Client, tree *api.Tree) (api.Plan, error) {
+	defer waiting.Start(c.ErrOrStderr(), "Waiting for the plan of the daemon").Stop()
+	return client.Plan(c.Context(), tree)
 }
 
 // Here returns the plan of this host for a tree.
@@ -287,7 +293,7 @@ func Here(c *cobra.Command, host cmdutil.HostFlags, tree api.Tree) (api.Plan, er
 
 // planHere plans by the daemon, else locally. tree is nil for the directory of the daemon.
 func (p *planCommand) planHere(c *cobra.Command, tree *api.Tree) (api.Plan, error) {
-	plan, err := api.NewClient(p.host.RunDir).Plan(c.Context(), tree)
+	plan, err := askDaemon(c, api.NewClient(p.host.RunDir), tree)
 	if !exit.IsStopped(err) {
 		if err == nil && plan.From == "" && tree != nil {
 			err = p.checkIsNode(plan.Node, *tree)

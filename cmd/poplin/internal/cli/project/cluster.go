@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -300,7 +301,22 @@ func (t *target) run(ctx context.Context, order deploy.Order, streams remote.Str
 
 // runWithText is run for an order whose output is for a person.
 func (t *target) runWithText(ctx context.Context, order deploy.Order) error {
-	return t.run(ctx, order, remote.Streams{Out: remote.NewPrintable(t.command.OutOrStdout())})
+	return t.runShown(ctx, order, remote.Streams{Out: remote.NewPrintable(t.command.OutOrStdout())})
+}
+
+// runShown is run, and shows for which host the command waits. That begins after the login, at which ssh may ask a question.
+func (t *target) runShown(ctx context.Context, order deploy.Order, streams remote.Streams) error {
+	wait, err := t.start(ctx, order, streams)
+	if err != nil {
+		return err
+	}
+
+	defer t.showWait(order).Stop()
+	return wait()
+}
+
+func (t *target) showWait(order deploy.Order) *waiting.Log {
+	return waiting.Start(t.command.ErrOrStderr(), fmt.Sprintf("Waiting for %s to %s %s", order.Node, order.Verb, t.Name))
 }
 
 // report prints the error of one host, for a command that goes on with others.

@@ -74,7 +74,7 @@ func newExportCommand() *cobra.Command {
 
 		order := t.order(deploy.Export, node)
 		order.Without = places.Parse(strings.Join(*without, ","))
-		return t.run(ctx, order, remote.Streams{Out: c.OutOrStdout()})
+		return t.runShown(ctx, order, remote.Streams{Out: c.OutOrStdout()})
 	})
 }
 
@@ -111,7 +111,7 @@ func newImportCommand() *cobra.Command {
 		}
 
 		streams := remote.Streams{In: t.input(), Out: remote.NewPrintable(c.OutOrStdout())}
-		if err := t.run(ctx, t.order(deploy.Import, node), streams); err != nil {
+		if err := t.runShown(ctx, t.order(deploy.Import, node), streams); err != nil {
 			return err
 		}
 

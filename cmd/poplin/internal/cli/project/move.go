@@ -129,7 +129,9 @@ func (t *target) move(ctx context.Context, from, to string, force bool) error {
 	// The source succeeds only after the target has confirmed its copy, so the source's result decides.
 	sent, sendErr := start(order, signalsOut, dataIn)
 	if sendErr == nil {
+		log := t.showWait(order)
 		sendErr = <-sent
+		log.Stop()
 	}
 	receiveErr := <-received
 

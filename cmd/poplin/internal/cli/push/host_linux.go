@@ -29,6 +29,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/wait"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -289,19 +290,18 @@ func (h *host) await(ctx context.Context, digest string, timeout time.Duration, 
 	}
 
 	var last api.Status
-	reasons := reasonReporter{say: h.say, since: time.Now()}
 	runs := func(s api.Status) (bool, string) {
 		last = s
 		done, missing := progress.Follows(s, tree.Label(), false)
 		if done && s.Digest != digest { // both have the same .revision
 			done, missing = false, "the node has not accepted it yet"
 		}
-
-		reasons.note(missing, done)
 		return done, missing
 	}
 
-	if err := wait.Unless(ctx, h.daemon, runs, func(s api.Status) string { return obstacle(s, digest) }); err != nil {
+	poller := wait.Poller{Client: h.daemon, Reasons: waiting.Start(waitReports{h}, waiting.ForDaemon)}
+	err = poller.Unless(ctx, runs, func(s api.Status) string { return obstacle(s, digest) })
+	if poller.Reasons.Stop(); err != nil {
 		return exit.With(codeOf(last), err)
 	}
 
@@ -345,17 +345,10 @@ func codeOf(s api.Status) int {
 	return exit.Runtime
 }
 
-// reasonReporter says why a wait goes on: each new reason, and at most one in a second.
-type reasonReporter struct {
-	say   func(format string, args ...any)
-	last  string
-	since time.Time
-}
+// waitReports passes the lines of a waiting.Log on to the user.
+type waitReports struct{ *host }
 
-func (r *reasonReporter) note(reason string, isDone bool) {
-	if !isDone && reason != r.last && time.Since(r.since) >= time.Second {
-		r.say("waiting: %s", reason)
-		r.last = reason
-		r.since = time.Now()
-	}
+func (r waitReports) Write(line []byte) (int, error) {
+	r.send(report{Progress: strings.TrimSuffix(string(line), "\n"), IsWait: true})
+	return len(line), nil
 }

@@ -58,7 +58,9 @@ type report struct {
 
 	// Progress is a line for the user. With IsDone, the node runs the revision.
 	Progress string `json:"progress,omitempty"`
-	IsDone   bool   `json:"done,omitempty"`
+	// IsWait says that Progress tells what the host waits for.
+	IsWait bool `json:"wait,omitempty"`
+	IsDone bool `json:"done,omitempty"`
 
 	// Error ends the push on this host, with an exit code.
 	Error       string             `json:"error,omitempty"`

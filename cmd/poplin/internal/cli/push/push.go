@@ -28,6 +28,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -263,16 +264,12 @@ func (q *queue) next() (batch []*node) {
 	return batch
 }
 
-// noticeAfter is how long a host may be silent before the user learns which one it is.
-const noticeAfter = 3 * time.Second
-
 // prepare logs in, and gets the node's plan. It gives up when planning ends, but the login lasts as long as ctx.
 func (p *pusher) prepare(ctx, planning context.Context, n *node) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer context.AfterFunc(planning, func() { cancel(context.Cause(planning)) })()
 
-	notice := time.AfterFunc(noticeAfter, func() { p.say(n, "waiting for its answer") })
-	defer notice.Stop()
+	defer waiting.Start(waitLines{p, n}, "Waiting for its answer").Stop()
 
 	if n.session, err = p.logIn(ctx, n.Node); err != nil {
 		return err
@@ -305,10 +302,13 @@ func (p *pusher) deliver(n *node) {
 	}
 
 	// A host that cannot take the files says why.
+	sending := waiting.Start(waitLines{p, n}, "Waiting until it has the files")
 	sendErr := n.send(o)
 	if sendErr == nil {
 		sendErr = p.files.Send(n.input, n.change.Write)
 	}
+	sending.Stop()
+
 	if n.isSent = sendErr == nil; !n.isSent {
 		n.input.Close()
 	}
@@ -320,7 +320,9 @@ func (p *pusher) deliver(n *node) {
 			return
 		}
 
-		if p.say(n, r.Progress); r.IsDone {
+		if r.IsWait {
+			display.Printf(waitLines{p, n}, "%s\n", r.Progress)
+		} else if p.say(n, r.Progress); r.IsDone {
 			return
 		}
 	}
@@ -330,6 +332,20 @@ func (p *pusher) say(n *node, line string) {
 	p.terminal.Lock()
 	defer p.terminal.Unlock()
 	display.Printf(p.command.OutOrStdout(), "%s: %s\n", n.name(), line)
+}
+
+// waitLines prints the reasons for which a push waits for a node. Each call of Write is one line.
+type waitLines struct {
+	*pusher
+	node *node
+}
+
+func (w waitLines) Write(line []byte) (int, error) {
+	w.terminal.Lock()
+	defer w.terminal.Unlock()
+
+	_, err := display.Printf(w.command.ErrOrStderr(), "%s: %s\n", w.node.name(), strings.TrimSuffix(string(line), "\n"))
+	return len(line), err
 }
 
 func (p *pusher) fail(n *node, err error) {

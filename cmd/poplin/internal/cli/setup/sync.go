@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 )
@@ -67,7 +68,8 @@ The exit code is 3 if the newest revision is refused, and 4 if the fetch fails.`
 
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
-			outcome, err := gitsync.Now(ctx, dir, request)
+			outcome, err := waiting.During(c.ErrOrStderr(), "Waiting for `poplin sync` to fetch",
+				func() (gitsync.Outcome, error) { return gitsync.Now(ctx, dir, request) })
 			for _, w := range outcome.Warnings {
 				display.Printf(c.ErrOrStderr(), "Warning: %s\n  Remedy: %s\n", w.What, w.Remedy)
 			}

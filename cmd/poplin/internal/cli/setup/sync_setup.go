@@ -22,6 +22,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/wait"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
@@ -141,7 +142,9 @@ func (f *syncSetupFlags) runHere(c *cobra.Command) (err error) {
 
 	ctx, cancel := context.WithTimeout(c.Context(), f.timeout)
 	defer cancel()
-	return awaitFollowing(ctx, f.Out, daemon, syncstate.Label(revision))
+
+	poller := wait.Poller{Client: daemon, Reasons: waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)}
+	return awaitFollowing(ctx, f.Out, poller, syncstate.Label(revision))
 }
 
 // InstallGossipKey copies the file from to the key file, which it never replaces. If from is "", the key file must exist.
@@ -196,12 +199,12 @@ const settleTime = 3 * time.Second
 
 // awaitFollowing waits until the daemon has taken a revision. It does not insist that the revision is applied,
 // because a first node needs a second one for that, and probation needs all nodes.
-func awaitFollowing(ctx context.Context, out io.Writer, daemon *api.Client, label string) error {
+func awaitFollowing(ctx context.Context, out io.Writer, poller wait.Poller, label string) error {
 	var refusal error
 	var pending string
 	var taken time.Time
 
-	err := wait.For(ctx, daemon, func(s api.Status) (bool, string) {
+	err := poller.For(ctx, func(s api.Status) (bool, string) {
 		var applied bool
 		applied, pending = progress.Follows(s, label, false)
 		if refusal = turnedDown(s, label); applied || refusal != nil {
@@ -213,7 +216,7 @@ func awaitFollowing(ctx context.Context, out io.Writer, daemon *api.Client, labe
 		}
 		return !taken.IsZero() && time.Since(taken) >= settleTime, pending + "; see `poplin status`"
 	})
-	if err != nil || refusal != nil {
+	if poller.Reasons.Stop(); err != nil || refusal != nil {
 		return cmp.Or(refusal, exit.With(exit.Runtime, err))
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -126,7 +127,7 @@ func (o statusOptions) run(c *cobra.Command, client *api.Client, part string) er
 		})
 	}
 
-	s, err := o.askSettled(ctx, ask)
+	s, err := waiting.During(c.ErrOrStderr(), waiting.ForDaemon, func() (api.Status, error) { return o.askSettled(ctx, ask) })
 	if err == nil {
 		err = o.show(c, screenOf(s))
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema/lists"
@@ -52,7 +53,7 @@ func (o statusOptions) showReport(c *cobra.Command, client *api.Client, v displa
 		return o.watchScreens(c, v.Interval, read)
 	}
 
-	s, err := read()
+	s, err := waiting.During(c.ErrOrStderr(), waiting.ForDaemon, read)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/units/systemd"
@@ -31,7 +32,7 @@ func hooks() []*cobra.Command {
 	await := &cobra.Command{
 		Use: "await NETNS", Short: "Wait until processes can start in a pod", Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return exit.With(exit.Runtime, awaitPod(c.Context(), args[0], timeout))
+			return exit.With(exit.Runtime, awaitPod(c, args[0], timeout))
 		},
 	}
 	await.Flags().DurationVar(&timeout, "timeout", time.Minute, "maximum time to wait")
@@ -62,9 +63,12 @@ func tellDaemon(ctx context.Context) {
 }
 
 // awaitPod waits until a pod has its interface. Pods outlive the daemon, so without its answer the network namespace is enough.
-func awaitPod(ctx context.Context, netns string, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func awaitPod(c *cobra.Command, netns string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(c.Context(), timeout)
 	defer cancel()
+
+	reasons := waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)
+	defer reasons.Stop()
 
 	client := api.NewClient(systemd.RunDir)
 	missing := api.ErrUnreachable.Error()
@@ -78,6 +82,8 @@ func awaitPod(ctx context.Context, netns string, timeout time.Duration) error {
 		if isThere {
 			return nil
 		}
+
+		reasons.Set("Waiting: " + missing)
 		if !wake.Wait(ctx, time.After(cmdutil.WatchInterval)) {
 			return fmt.Errorf("timed out: %s", missing)
 		}
@@ -109,13 +115,21 @@ func postpone(c *cobra.Command, args []string) error {
 
 // drain returns when a unit may stop. Without an answer of the daemon, it may.
 func drain(c *cobra.Command, args []string) error {
+	reasons := waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)
+	defer reasons.Stop()
+
 	client := api.NewClient(systemd.RunDir)
 	for {
 		p, err := act(c.Context(), client, api.DrainUnit, args[0])
 		if err != nil {
 			display.Printf(c.ErrOrStderr(), "%s stops without a drain: %v\n", args[0], err)
 		}
-		if p.Missing == "" || !wake.Wait(c.Context(), time.After(askInterval)) {
+		if p.Missing == "" {
+			return nil
+		}
+
+		reasons.Set("Waiting: " + p.Missing)
+		if !wake.Wait(c.Context(), time.After(askInterval)) {
 			return nil
 		}
 	}

@@ -22,22 +22,18 @@ const (
 
 // awaitDeployment waits until all hosts run the commit. fetch finds the newest one.
 func awaitDeployment(ctx context.Context, w projects.Deployment, fetch *syncWait, stderr io.Writer) error {
-	fetch.reasons = &reasonLog{out: stderr}
-	fetch.reasons.set("Waiting for an answer of the daemon")
-	stopLog := fetch.reasons.start(ctx)
-	defer stopLog()
+	fetch.reasons.ReferTo("poplin status projects")
 
 	if s, err := fetch.client.BriefStatus(ctx); err == nil && s.Ready && s.Sync == nil {
 		return errors.New("this node does not use `poplin sync`, so it knows no commits; run the command on a node that does")
 	}
 	if w.Revision == "" {
-		fetch.reasons.set("Waiting for the newest commit: `poplin sync` is fetching it")
 		if err := fetch.run(ctx); err != nil {
 			return err
 		}
 	}
 
-	fetch.reasons.set("Waiting for the hosts to report their projects")
+	fetch.reasons.Set("Waiting for the hosts to report their projects")
 	began := time.Now()
 	lastHope := began
 	missing := projects.Shortfall{Text: "the daemon is not reachable"}
@@ -52,16 +48,16 @@ func awaitDeployment(ctx context.Context, w projects.Deployment, fetch *syncWait
 
 		switch {
 		case missing.Text == "":
-			stopLog()
+			fetch.reasons.Stop()
 			w.WriteWarnings(stderr, list)
 			return nil
 		case !missing.IsFinal:
 			lastHope = time.Now()
-			fetch.reasons.set("Waiting: " + missing.Text)
+			fetch.reasons.Set("Waiting: " + missing.Text)
 		case time.Since(lastHope) >= failureGrace && !progress.MayHaveMissedAck(s, began):
 			return errors.New(missing.Text)
 		default:
-			fetch.reasons.set("Checking again: " + missing.Text)
+			fetch.reasons.Set("Checking again: " + missing.Text)
 		}
 
 		if !wake.Wait(ctx, time.After(projectsInterval)) {

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -32,7 +33,30 @@ func (l *watchedLog) Write(p []byte) (int, error) {
 	return n, err
 }
 
+func TestWaitSaysWhatItWaitsFor(t *testing.T) {
+	t.Parallel()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+
+	const want = "Waiting: the daemon is not reachable\n"
+	var stdout strings.Builder
+	stderr := &watchedLog{text: want, found: cancel}
+
+	c := NewCommand()
+	c.SilenceErrors, c.SilenceUsage = true, true
+	c.SetArgs([]string{"ready", "--run-dir", t.TempDir()})
+	c.SetOut(&stdout)
+	c.SetErr(stderr)
+
+	if err := c.ExecuteContext(ctx); err == nil || stderr.String() != want || stdout.Len() > 0 {
+		t.Errorf("got %v after %q, and the output %q", err, stderr, &stdout)
+	}
+}
+
 func TestWaitDeployedSaysWhatItWaitsFor(t *testing.T) {
+	t.Parallel()
+
 	hosts := []api.ProjectHost{{Node: "beta", State: api.ProjectPending}}
 	shop := api.Project{Name: schema.Name{Namespace: "web", Name: "shop"}, Hosts: hosts}
 	answers := map[string]any{
@@ -55,7 +79,9 @@ func TestWaitDeployedSaysWhatItWaitsFor(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		log := &watchedLog{text: want, found: cancel}
-		err := awaitDeployment(ctx, projects.Deployment{Revision: revision}, &syncWait{client: client, dir: t.TempDir()}, log)
+		fetch := &syncWait{client: client, dir: t.TempDir(), reasons: waiting.Start(log, waiting.ForDaemon)}
+		err := awaitDeployment(ctx, projects.Deployment{Revision: revision}, fetch, log)
+		fetch.reasons.Stop()
 		cancel()
 
 		if err == nil || !strings.Contains(log.String(), want) {

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
@@ -38,7 +39,7 @@ type syncWait struct {
 	awaitsCorrection bool
 	log              io.Writer
 	// reasons may be nil.
-	reasons *reasonLog
+	reasons *waiting.Log
 
 	began        time.Time
 	refusal      string // why the newest commit does not arrive, or ""
@@ -53,6 +54,7 @@ func (w *syncWait) run(ctx context.Context) error {
 	}
 
 	w.began = time.Now()
+	w.reasons.Set("Waiting for the newest commit: `poplin sync` is fetching it")
 
 	var missing error
 	for pause := firstFetchPause; ; pause = min(2*pause, gitsync.DefaultInterval) {
@@ -75,7 +77,7 @@ func (w *syncWait) run(ctx context.Context) error {
 			pause = firstFetchPause
 		case ctx.Err() == nil || missing == nil: // an interrupted fetch says less than the failure before it
 			missing = err
-			w.reasons.set("Waiting for the newest commit: " + err.Error())
+			w.reasons.Set("Waiting for the newest commit: " + err.Error())
 		}
 
 		if errors.Is(err, errNothingToFetch) && !w.awaitsCorrection {
@@ -135,14 +137,14 @@ func (w *syncWait) awaitFetched(ctx context.Context, revision string) (isRefused
 
 	var isApplied bool
 	missing := "the daemon is not reachable"
-	_ = For(ctx, w.client, func(s api.Status) (bool, string) { // missing says more than its error
+	_ = Poller{Client: w.client}.For(ctx, func(s api.Status) (bool, string) { // missing says more than its error
 		refusal := progress.RefusalOf(s, revision, w.all, true)
 		isRefused = refusal != "" && !progress.MayHaveMissedAck(s, w.began)
 
 		isApplied, missing = progress.Follows(s, revision, w.all)
 		missing = cmp.Or(refusal, missing)
 		if !isApplied {
-			w.reasons.set("Waiting for commit " + revision + ": " + missing)
+			w.reasons.Set("Waiting for commit " + revision + ": " + missing)
 		}
 
 		isLongWait := w.awaitsCorrection && w.refusal != "" // which must not fetch all the time
@@ -153,6 +155,6 @@ func (w *syncWait) awaitFetched(ctx context.Context, revision string) (isRefused
 		return false, nil
 	}
 
-	w.reasons.set("Waiting for commit " + revision + ": " + missing)
+	w.reasons.Set("Waiting for commit " + revision + ": " + missing)
 	return isRefused, fmt.Errorf("the newest revision is %s, but %s", revision, missing)
 }

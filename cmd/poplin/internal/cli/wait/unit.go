@@ -12,21 +12,22 @@ import (
 )
 
 // awaitUnit waits until a unit runs, and all nodes send connections to its pod.
-func awaitUnit(ctx context.Context, client *api.Client, unit string) error {
+func (p Poller) awaitUnit(ctx context.Context, unit string) error {
 	missing := api.ErrUnreachable.Error()
 	for {
-		p, err := client.Act(ctx, api.CheckUnit, unit)
+		answer, err := p.Client.Act(ctx, api.CheckUnit, unit)
 		switch {
 		case errors.As(err, new(*api.UnknownError)):
 			return err
-		case err == nil && p.Missing == "":
+		case err == nil && answer.Missing == "":
 			return nil
 		case err == nil:
-			missing = p.Missing
+			missing = answer.Missing
 		case ctx.Err() == nil:
 			missing = err.Error()
 		}
 
+		p.Reasons.Set("Waiting: " + missing)
 		if !wake.Wait(ctx, time.After(cmdutil.WatchInterval)) {
 			return fmt.Errorf("timed out: %s", missing)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout/progress"
@@ -36,7 +37,8 @@ const waitHelp = `Wait until this node has reached a state:
 The exit code is 4 if that takes longer than --timeout. A revision on probation
 must also be confirmed. "wait revision" ends early, with code 4 and the reason,
 if the revision cannot arrive: it is refused, rejected or rolled back, or the
-source cannot be fetched.
+source cannot be fetched. After two seconds, each wait prints its reason to
+standard error, and then each new one.
 
 After a boot, a node is ready with the revision that it has saved. "wait synced"
 makes "poplin sync" fetch, repeats failed fetches, and needs root. It ends early
@@ -48,7 +50,6 @@ come by rsync or another program, use "wait revision".
 It waits for all projects, or for the named ones, by default for 15 minutes. It
 ends early, with code 4 and the cause, if a host refuses that commit, fails with
 it, or has no deployer. It waits for a host that is down, unless it is drained.
-Meanwhile, it prints each new reason for the wait to standard error.
 
 --all leaves out nodes that do not answer, except with "wait revoked". For a
 client, that always waits for the node to which the client connected.`
@@ -75,18 +76,21 @@ func NewCommand() *cobra.Command {
 			defer cancel()
 
 			cmdutil.NoteIfNoNode(c)
-			client := api.NewClient(runDir)
+			poller := Poller{Client: api.NewClient(runDir), Reasons: waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)}
+			defer poller.Reasons.Stop()
+
+			fetch := &syncWait{client: poller.Client, dir: syncDir, reasons: poller.Reasons}
 			if args[0] == "deployed" {
 				w := projects.Deployment{Revision: commit, Names: args[1:]}
-				return exit.With(exit.Runtime, awaitDeployment(ctx, w, &syncWait{client: client, dir: syncDir}, c.ErrOrStderr()))
+				return exit.With(exit.Runtime, awaitDeployment(ctx, w, fetch, c.ErrOrStderr()))
 			}
 			if args[0] == "synced" && len(args) == 1 {
-				w := syncWait{client: client, dir: syncDir, all: all, awaitsCorrection: c.Flags().Changed("timeout"), log: c.ErrOrStderr()}
-				return exit.With(exit.Runtime, w.run(ctx))
+				fetch.all, fetch.awaitsCorrection, fetch.log = all, c.Flags().Changed("timeout"), c.ErrOrStderr()
+				return exit.With(exit.Runtime, fetch.run(ctx))
 			}
 
 			if kind, unit := splitCondition(args); kind == "unit" && unit != "" {
-				return exit.With(exit.Runtime, awaitUnit(ctx, client, unit))
+				return exit.With(exit.Runtime, poller.awaitUnit(ctx, unit))
 			}
 
 			condition, err := waitCondition(args, all)
@@ -95,9 +99,9 @@ func NewCommand() *cobra.Command {
 			}
 			if kind, revision := splitCondition(args); kind == "revision" {
 				hopeless := func(s api.Status) string { return progress.Obstacle(s, revision, all) }
-				return exit.With(exit.Runtime, Unless(ctx, client, condition, hopeless))
+				return exit.With(exit.Runtime, poller.Unless(ctx, condition, hopeless))
 			}
-			return exit.With(exit.Runtime, For(ctx, client, condition))
+			return exit.With(exit.Runtime, poller.For(ctx, condition))
 		},
 	}
 	c.PostRun = func(c *cobra.Command, args []string) {
@@ -140,20 +144,27 @@ type statusCondition = func(api.Status) (bool, string)
 // ObstacleGrace is how long an obstacle must last. Gossip may still show one that was just removed.
 const ObstacleGrace = 2 * time.Second
 
+// Poller waits for a state of a daemon.
+type Poller struct {
+	Client *api.Client
+	// Reasons gets what is missing. It may be nil.
+	Reasons *waiting.Log
+}
+
 // For polls the daemon until the condition holds. A daemon that does not
 // answer may still be starting, so that is no error.
-func For(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string)) error {
-	return Unless(ctx, client, condition, func(api.Status) string { return "" })
+func (p Poller) For(ctx context.Context, condition func(api.Status) (bool, string)) error {
+	return p.Unless(ctx, condition, func(api.Status) string { return "" })
 }
 
 // Unless is For, but gives up when hopeless says why the condition will not hold.
-func Unless(ctx context.Context, client *api.Client, condition statusCondition, hopeless func(api.Status) string) error {
+func (p Poller) Unless(ctx context.Context, condition statusCondition, hopeless func(api.Status) string) error {
 	missing := "the daemon is not reachable"
 	began := time.Now()
 	lastHope := began
 	for {
 		asked := time.Now()
-		s, err := client.Status(ctx)
+		s, err := p.Client.Status(ctx)
 		if errors.Is(err, api.ErrNoAnswer) || err != nil && time.Since(asked) >= ObstacleGrace {
 			missing = api.ErrNoAnswer.Error()
 		}
@@ -171,6 +182,8 @@ func Unless(ctx context.Context, client *api.Client, condition statusCondition, 
 				return errors.New("the revision does not arrive: " + reason)
 			}
 		}
+
+		p.Reasons.Set("Waiting: " + missing)
 		if !wake.Wait(ctx, time.After(cmdutil.WatchInterval)) {
 			return fmt.Errorf("timed out: %s", missing)
 		}

@@ -3,6 +3,7 @@
 package wait
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -22,6 +23,10 @@ func TestWaitConditions(t *testing.T) {
 	waiting.Waiting, waiting.InSync = "a subnet", false
 	behind := inSync
 	behind.Peers = []api.Peer{{Name: "node-2", State: "alive", Digest: "sha256:0", Revision: "main@old"}}
+	held := api.Status{Revision: "main@old", HeldBack: &api.HeldBack{Revision: "main@4f2c9e1", Reason: "it removes 9 documents"}}
+	peerHolds := inSync
+	peerHolds.Peers = slices.Clone(behind.Peers)
+	peerHolds.Peers[0].Delivery.Offered, peerHolds.Peers[0].Delivery.Held = "main@4f2c9e1", "port 80 is in use"
 	for _, c := range []struct {
 		args    []string
 		all     bool
@@ -32,6 +37,9 @@ func TestWaitConditions(t *testing.T) {
 		{[]string{"ready"}, false, inSync, true, ""},
 		{[]string{"ready"}, false, waiting, false, "the node is waiting for a subnet"},
 		{[]string{"ready"}, false, api.Status{}, false, "the node is not in sync"},
+		{[]string{"ready"}, false, held, false, "the node is not in sync: revision main@4f2c9e1 is held back: it removes 9 documents"},
+		{[]string{"revision", "4f2c9e1"}, true, peerHolds, false,
+			"node-2 follows revision main@old; revision main@4f2c9e1 is held back: port 80 is in use"},
 		{[]string{"revision", "main@4f2c9e1"}, false, inSync, true, ""},
 		{[]string{"revision", "4f2c9e1"}, false, inSync, true, ""},
 		{[]string{"revision", "4f2c9e1d00dfeed"}, false, inSync, true, ""},

@@ -92,7 +92,7 @@ func Follows(s api.Status, revision string, all bool) (bool, string) {
 		switch {
 		case !all || p.State != "alive" || p.External:
 		case p.Digest != s.Digest:
-			return false, p.Name + " follows revision " + p.Revision
+			return false, p.Name + " follows revision " + p.Revision + stoppedOn(p, "; ")
 		case w.On(p).State == Refused: // it has the same documents, but would refuse later commits too
 			return false, p.Name + " refuses it"
 		case revision != s.Digest && lacksRevision(s, p):
@@ -188,11 +188,28 @@ func ProbationText(r *api.Rollout) string {
 	return text
 }
 
+// stoppedOn says, after a separator, why a node does not take a newer revision. It returns "" if nothing has stopped one.
+func stoppedOn(p api.Peer, separator string) string {
+	switch o := Of(p)[0]; o.State {
+	case Rejected, Refused, HeldBack, RolledBack:
+		return fmt.Sprintf("%srevision %s is %s: %s", separator, o.Revision, o.State, o.Reason)
+	}
+	return ""
+}
+
+// InSync reports whether the node is in sync with its documents, or else why not.
 func InSync(s api.Status) (bool, string) {
 	if s.Waiting != "" {
 		return false, "the node is waiting for " + s.Waiting
 	}
-	return s.InSync, "the node is not in sync"
+
+	missing := "the node is not in sync"
+	if s.HeldBack != nil || s.Rollout != nil && s.Rollout.Stopped != "" { // a node that rejects a revision stays in sync
+		self := Self(s, time.Now())
+		self.Rejected, self.Delivery.Refused = nil, record.Rejection{}
+		missing += stoppedOn(self, ": ")
+	}
+	return s.InSync, missing
 }
 
 func HasPod(s api.Status, name schema.Name) (bool, string) {
