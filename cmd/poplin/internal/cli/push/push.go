@@ -154,11 +154,8 @@ func (p *pusher) validate(dir string) error {
 	if err != nil && !errors.Is(err, source.ErrEmpty) {
 		return exit.With(exit.Invalid, errors.New(strings.ReplaceAll(err.Error(), p.files.Dir, dir)))
 	}
-	if err := validate.Tree(p.command.Context(), p.command.OutOrStdout(), dir, tree, "text", false); err != nil {
-		return err
-	}
 
-	config, err := cmdutil.ParseFiles(tree.Files)
+	config, err := validate.Parse(p.command.Context(), p.command.OutOrStdout(), dir, tree)
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,24 @@ func NewCommand() *cobra.Command {
 	return cmd
 }
 
+// Tree checks the documents of a directory, and prints the result.
 func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, output string, strict bool) error {
+	_, err := check(ctx, out, tree, options{dir: dir, output: output, strict: strict})
+	return err
+}
+
+// Parse is like Tree with the default flags, and returns the documents if they are valid.
+func Parse(ctx context.Context, out io.Writer, dir string, tree source.Tree) (*schema.Config, error) {
+	return check(ctx, out, tree, options{dir: dir, output: "text"})
+}
+
+// options are the arguments of the command.
+type options struct {
+	dir, output string
+	strict      bool
+}
+
+func check(ctx context.Context, out io.Writer, tree source.Tree, o options) (*schema.Config, error) {
 	parser := parser.New()
 	config, diagnostics := parser.Parse(tree.Files)
 	diagnostics = slices.Concat(diagnostics, tree.Unsafe, tree.Warnings)
@@ -90,25 +107,25 @@ func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, outp
 	}
 
 	failsStrict := func(d schema.Diagnostic) bool { return !d.Advisory }
-	valid := diagnostics.Errors() == 0 && (!strict || !slices.ContainsFunc(diagnostics, failsStrict))
+	valid := diagnostics.Errors() == 0 && (!o.strict || !slices.ContainsFunc(diagnostics, failsStrict))
 	var err error
-	switch output {
+	switch o.output {
 	case "json":
 		err = writeValidation(out, parser.Counts(), diagnostics, valid)
 	case "github":
-		WriteAnnotations(out, dir, diagnostics)
+		WriteAnnotations(out, o.dir, diagnostics)
 		_, err = display.Printf(out, "%s\n", parser.Counts().Summary(diagnostics))
 	default:
 		diagnostics.WriteText(out, cmdutil.IsColourTerminal(out))
 		_, err = display.Printf(out, "%s\n", parser.Counts().Summary(diagnostics))
 	}
 	if err != nil {
-		return exit.With(exit.Runtime, err)
+		return nil, exit.With(exit.Runtime, err)
 	}
 	if !valid {
-		return exit.Silently(exit.Invalid)
+		return nil, exit.Silently(exit.Invalid)
 	}
-	return nil
+	return config, nil
 }
 
 // publishedIn reads the ports that the Projects of a directory publish. It is nil for documents from standard input.
