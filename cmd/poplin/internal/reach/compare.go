@@ -47,7 +47,7 @@ func (c *comparison) run() (_ []Difference, isComplete bool) {
 	targets := c.findTargets()
 	for _, isAffected := range []bool{true, false} {
 		for _, d := range targets {
-			if c.questions > maxQuestions {
+			if c.spent() > maxQuestions {
 				return c.found, false
 			}
 			if d.isAffected == isAffected {
@@ -106,8 +106,13 @@ type comparison struct {
 
 	exposures map[Server]exposure
 	questions int
-	found     []Difference
+	// listed counts the pieces that the result has without a question of their own.
+	listed int
+	found  []Difference
 }
+
+// spent returns what counts against maxQuestions. It includes the listed pieces, so that the limit also bounds the result.
+func (c *comparison) spent() int { return c.questions + c.listed }
 
 func (c *comparison) findClients() {
 	for name, p := range c.after.pods {
@@ -229,7 +234,14 @@ func (c *comparison) askOutsiders(d dialed) iter.Seq2[schema.AddrRange, []findin
 				findings = c.askOutsider(Client{Address: Sample(piece)}, d)
 				known[classes[i]] = findings
 			}
-			if len(findings) > 0 && !yield(piece, findings) {
+			if len(findings) == 0 {
+				continue
+			}
+
+			if isKnown {
+				c.listed++
+			}
+			if !yield(piece, findings) {
 				return
 			}
 		}

@@ -87,6 +87,23 @@ func TestQuestionsAboutLongLists(t *testing.T) {
 	}
 }
 
+// TestListedRangesCount checks that the limit of questions also bounds the ranges in the result, although they share an answer.
+func TestListedRangesCount(t *testing.T) {
+	const n = 500
+
+	allow := "firewall: {mode: enforce, allow: [{ports: [25], from: [" + goldentest.Repeat(n, "172.16.@, ") + "]}]}"
+	documents := fmt.Sprintf(cluster, allow, "ingress: []", "")
+	found, questions := reach.CompareSpending(network(t, documents), network(t, strings.Replace(documents, "[25]", "[26]", 1)))
+
+	listed := 0
+	for _, d := range found {
+		listed += len(d.Addresses)
+	}
+	if listed < n || listed > questions {
+		t.Errorf("%d ranges for %d questions", listed, questions)
+	}
+}
+
 // TestTargetsOfManyNodes checks that a comparison does not keep each port of each node, if it cannot ask about them all.
 func TestTargetsOfManyNodes(t *testing.T) {
 	const node = "---\n{apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: n#}, spec: {addresses: [192.168.@]}}\n"

@@ -47,7 +47,7 @@ func (c *comparison) compareEgress() bool {
 
 		for _, family := range c.after.families() {
 			for _, piece := range split(schema.RangeOf(netip.PrefixFrom(family.Wildcard(), 0)), blocks) {
-				if c.questions > maxQuestions {
+				if c.spent() > maxQuestions {
 					return false
 				}
 

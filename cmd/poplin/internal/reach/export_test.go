@@ -16,3 +16,10 @@ func CompareCounting(before, after *Network, asksEach bool) (_ []Difference, que
 
 // CountTargets returns the number of targets that a comparison keeps.
 func CountTargets(before, after *Network) int { return len(newComparison(before, after).findTargets()) }
+
+// CompareSpending is Compare, and returns what it counts against maxQuestions.
+func CompareSpending(before, after *Network) (_ []Difference, spent int) {
+	c := newComparison(before, after)
+	found, _ := c.run()
+	return found, c.spent()
+}
