@@ -85,10 +85,15 @@ func (m *meter) remove(files ...*parsedFile) {
 // It misses the items of some lists, which fileParser.count adds.
 func (m *meter) estimate(files []*parsedFile) {
 	for _, f := range files {
+		copies := 1
+		if bytes.Contains(f.content, []byte("last-applied-configuration")) { // kubectl repeats a document in that annotation
+			copies = 2
+		}
+
 		m.raise(f, documentCount, bytes.Count(f.content, []byte("\n---")))
-		m.raise(f, serviceCount, countKind(f.content, serviceKind.name))
+		m.raise(f, serviceCount, countKind(f.content, serviceKind.name)/copies)
 		if f.reads.features.has(ingressFeature) {
-			m.raise(f, routeCount, bytes.Count(f.content, []byte("pathType")))
+			m.raise(f, routeCount, bytes.Count(f.content, []byte("pathType"))/copies)
 		}
 	}
 }

@@ -196,3 +196,20 @@ func TestFindingsOfADocumentAreLimited(t *testing.T) {
 	_, diagnostics := newParser(t).Parse(one(text))
 	same(t, 20_001, diagnostics.Errors())
 }
+
+// TestExportedPathsCountOnce checks the output of `kubectl get -o yaml`, which repeats each document in an annotation.
+func TestExportedPathsCountOnce(t *testing.T) {
+	const path = `{"backend":{"service":{"name":"a","port":{"number":80}}},"path":"/%d","pathType":"Prefix"},`
+	spec := `{"rules":[{"host":"HOST.example.org","http":{"paths":[` + numbered(1000, path) + `]}}]}`
+	text := "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata:\n  name: HOST\n  annotations:\n" +
+		"    kubectl.kubernetes.io/last-applied-configuration: |\n      {\"spec\":" + spec + "}\nspec: " + spec + "\n"
+
+	files := treeOf(withIngress, 11, text)
+	for i := range files {
+		files[i].Content = []byte(strings.ReplaceAll(string(files[i].Content), "HOST", fmt.Sprint("h", i)))
+	}
+
+	if config, diagnostics := newParser(t).Parse(files); config == nil {
+		t.Errorf("%.500s", fmt.Sprint(diagnostics))
+	}
+}
