@@ -131,9 +131,15 @@ func TestShopDocuments(t *testing.T) {
 }
 
 // TestScaleDocuments checks that both revisions of each input are valid, and that they differ.
+// A long run takes the large size, which must be within the limits of the parser.
 func TestScaleDocuments(t *testing.T) {
 	for _, in := range inputs {
-		base, edited := in.files(20, false), in.files(20, true)
+		items := min(10*in.usual, 200)
+		if os.Getenv("POPLIN_TEST_LONG") == "1" {
+			items = 10 * in.usual
+		}
+
+		base, edited := in.files(items, false), in.files(items, true)
 		if maps.Equal(base, edited) {
 			t.Errorf("%s: nothing is edited", in.name)
 		}

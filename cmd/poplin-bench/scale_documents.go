@@ -188,11 +188,12 @@ func (d *draft) addExpectations() {
 	}
 }
 
+// addProbedSlices probes every five seconds, because a node sends at most 100 probes a second.
 func (d *draft) addProbedSlices() {
 	for i := range d.items {
 		name := fmt.Sprint("s", i)
 		d.service(name, "")
-		d.slice(name, name, "readinessProbe: {tcpSocket: {port: 8080}}", 2*i, 2*i+2)
+		d.slice(name, name, "readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 5}", 2*i, 2*i+2)
 	}
 }
 
