@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/fsnotify/fsnotify"
 )
 
 // steppedWatcher returns a watcher that has accepted its tree, and that the test drives in the place of Run.
@@ -21,45 +21,45 @@ func steppedWatcher(t *testing.T, root string) *Watcher {
 	return w
 }
 
-// declareComplete does what Run does for ReadNow, including the later read of all files. It returns the tree of
-// the first read, and the number of stamps for which that has asked the kernel.
-func declareComplete(w *Watcher) (tree Tree, reads int) {
-	for _, l := range w.listings {
-		l.reads = 0
-	}
-
+// declareComplete does what Run does for ReadNow, including the later read of all files. It returns the tree of the first read.
+func declareComplete(w *Watcher) Tree {
 	w.ReadNow()
 	w.readComplete(<-w.readNow)
-	for _, l := range w.listings {
-		reads += l.reads
-	}
+	tree := w.Latest().Tree
 
-	tree = w.Latest().Tree
 	w.scanAndPublish()
-	return tree, reads
+	for path, c := range w.reader.cache { // as if the later read had come after the files' racy time
+		c.racy = false
+		w.reader.cache[path] = c
+	}
+	return tree
 }
 
-func TestReadNowLooksOnlyAtChangedFiles(t *testing.T) {
+// notice gives the watcher the event for a write.
+func notice(w *Watcher, name string) {
+	w.event(fsnotify.Event{Name: filepath.Join(w.last.resolved, name), Op: fsnotify.Write})
+}
+
+func TestChangeLooksAtEachFileOnce(t *testing.T) {
+	t.Parallel()
 	for _, count := range []int{30, 300} {
 		root := t.TempDir()
 		for i := range count {
 			write(t, "a: 1\n", root, fmt.Sprint(i, ".yaml"))
 		}
 		w := steppedWatcher(t, root)
+		known := w.listings[w.last.rootID]
+		known.reads = 0
 
-		// A busy machine may deliver the marker too late, and the watcher then rightly looks at all files.
-		version := 1
-		until(t, fmt.Sprintf("a change among %d files that needs few stamps", count), func() bool {
-			version++
-			content := fmt.Sprintln("a:", version)
-			write(t, content, root, "7.yaml")
+		write(t, "a: 2\n", root, "7.yaml")
+		notice(w, "7.yaml")
+		w.scanAndPublish()
+		w.ReadNow()
+		w.readComplete(<-w.readNow)
 
-			tree, reads := declareComplete(w)
-			if got := contents(tree)["7.yaml"]; got != content {
-				t.Fatalf("the changed file has %q, want %q", got, content)
-			}
-			return reads <= 2
-		})
+		if got := contents(w.Latest().Tree)["7.yaml"]; got != "a: 2\n" || known.reads != count+1 {
+			t.Errorf("among %d files: the changed one has %q, after %d stamps", count, got, known.reads)
+		}
 	}
 }
 
@@ -91,7 +91,7 @@ func TestReadNowEqualsRead(t *testing.T) {
 			}
 		}
 
-		got, _ := declareComplete(w)
+		got := declareComplete(w)
 		want, err := Read(root)
 		must(t, err)
 		if !maps.Equal(contents(got), contents(want)) {
@@ -100,40 +100,32 @@ func TestReadNowEqualsRead(t *testing.T) {
 	}
 }
 
-// TestWriteWithoutAnEvent writes through a mapping, which inotify does not report.
+// TestWriteWithoutAnEvent writes one file of a change through a new hard link, which inotify does not report.
 func TestWriteWithoutAnEvent(t *testing.T) {
 	t.Parallel()
-	for name, accept := range map[string]func(w *Watcher, root string) Tree{
-		"declared complete": func(w *Watcher, _ string) Tree {
-			tree, _ := declareComplete(w)
-			return tree
-		},
-		"beside a write with an event": func(w *Watcher, root string) Tree {
-			write(t, "b: 2\n", root, "b.yaml")
+	for name, accept := range map[string]func(*Watcher) Tree{
+		"declared complete": declareComplete,
+		"after the quiet period": func(w *Watcher) Tree {
 			w.debouncer.quiet = time.Millisecond
 			until(t, "the new tree", func() bool {
-				w.updateListings()
 				w.scanAndPublish()
 				return contents(w.Latest().Tree)["b.yaml"] == "b: 2\n"
 			})
 			return w.Latest().Tree
 		},
 	} {
-		root := t.TempDir()
+		root, outside := t.TempDir(), t.TempDir()
 		write(t, "a: 1\n", root, "a.yaml")
 		write(t, "b: 1\n", root, "b.yaml")
 		w := steppedWatcher(t, root)
 
-		fd, err := unix.Open(filepath.Join(root, "a.yaml"), unix.O_RDWR|unix.O_CLOEXEC, 0)
-		must(t, err)
-		mapped, err := unix.Mmap(fd, 0, len("a: 1\n"), unix.PROT_WRITE, unix.MAP_SHARED)
-		must(t, err)
-		copy(mapped, "a: 2\n")
-		must(t, unix.Munmap(mapped))
-		must(t, unix.Close(fd))
+		must(t, os.Link(filepath.Join(root, "a.yaml"), filepath.Join(outside, "other-name")))
+		write(t, "a: 2\n", outside, "other-name")
+		write(t, "b: 2\n", root, "b.yaml")
+		notice(w, "b.yaml")
 
-		if got := contents(accept(w, root))["a.yaml"]; got != "a: 2\n" {
-			t.Errorf("%s: the mapped file has %q", name, got)
+		if got := contents(accept(w)); got["a.yaml"] != "a: 2\n" || got["b.yaml"] != "b: 2\n" {
+			t.Errorf("%s: the tree is %v", name, got)
 		}
 	}
 }

@@ -115,12 +115,8 @@ func (r *reader) file(dir *os.Root, d document) (cached, error) {
 		return cached{}, walkError(d.path, err)
 	}
 	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return cached{}, walkError(d.path, err)
-	}
-	if stampOf(info) != d.stamp {
-		return cached{}, fmt.Errorf("%w: %s changed while it was read", ErrUnstable, d.path)
+	if err := d.checkStamp(f); err != nil {
+		return cached{}, err
 	}
 	at := time.Now()
 	content := make([]byte, d.stamp.size)
@@ -136,7 +132,19 @@ func (r *reader) file(dir *os.Root, d document) (cached, error) {
 	} else if r.awaitsWriters && hasWriter(f) {
 		return cached{}, fmt.Errorf("%s %w", d.path, errOpen)
 	}
-	return cached{d.stamp, file, sha256.Sum256(content), d.stamp.racy(at)}, nil
+	return cached{d.stamp, file, sha256.Sum256(content), d.stamp.racy(at)}, d.checkStamp(f)
+}
+
+// checkStamp returns ErrUnstable unless an open file is the document as it was scanned.
+func (d document) checkStamp(f *os.File) error {
+	info, err := f.Stat()
+	if err != nil {
+		return walkError(d.path, err)
+	}
+	if stampOf(info) != d.stamp {
+		return fmt.Errorf("%w: %s changed while it was read", ErrUnstable, d.path)
+	}
+	return nil
 }
 
 // distrust makes the next read open every file.

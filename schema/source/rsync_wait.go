@@ -65,7 +65,7 @@ func (w *Watcher) replacesDocuments(s *scan) bool {
 		return true
 	}
 
-	tree, err := w.reader.read(w.o.Root, s, w.scanAfterRead)
+	tree, err := w.read(s)
 	return err != nil || tree.Digest != accepted
 }
 

@@ -206,11 +206,11 @@ func stampOf(info fs.FileInfo) stamp {
 	return stamp{id{uint64(st.Dev), st.Ino}, uint32(st.Mode), st.Size, changeTime(st)}
 }
 
-// stampAt returns the stamp of a name in an open folder, and its number of hard links. It does not follow symbolic links.
-func stampAt(folder *os.File, name string) (stamp, int, error) {
+// stampAt returns the stamp of a name in an open folder. It does not follow links.
+func stampAt(folder *os.File, name string) (stamp, error) {
 	var st unix.Stat_t
 	err := unix.Fstatat(int(folder.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
-	return stamp{id{uint64(st.Dev), st.Ino}, uint32(st.Mode), st.Size, time.Unix(st.Ctim.Unix()).UnixNano()}, int(st.Nlink), err
+	return stamp{id{uint64(st.Dev), st.Ino}, uint32(st.Mode), st.Size, time.Unix(st.Ctim.Unix()).UnixNano()}, err
 }
 
 func (s stamp) isDir() bool  { return s.mode&unix.S_IFMT == unix.S_IFDIR }

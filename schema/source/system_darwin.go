@@ -23,9 +23,6 @@ func remoteFS(path string) string {
 	return unix.ByteSliceToString(st.Fstypename[:])
 }
 
-// watchMarker returns nil, because only inotify delivers the events of all files in order.
-func watchMarker(notifier) *os.File { return nil }
-
 // findReceivers finds no transfers of rsync, because macOS has no /proc.
 func findReceivers() []receiver { return nil }
 

@@ -3,7 +3,6 @@ package source
 import (
 	"errors"
 	"os"
-	"strconv"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -48,19 +47,4 @@ func hasWriter(f *os.File) bool {
 		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // after a fork, closing would not end it
 	}
 	return errors.Is(err, unix.EAGAIN) && remoteFS(f.Name()) == ""
-}
-
-// watchMarker returns a file in memory that n watches under the file's name, or nil if the kernel has none.
-func watchMarker(n notifier) *os.File {
-	fd, err := unix.MemfdCreate("marker", unix.MFD_CLOEXEC)
-	if err != nil {
-		return nil
-	}
-
-	f := os.NewFile(uintptr(fd), "/proc/self/fd/"+strconv.Itoa(fd))
-	if n.Add(f.Name()) != nil {
-		_ = f.Close()
-		return nil
-	}
-	return f
 }

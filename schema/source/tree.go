@@ -5,7 +5,7 @@
 // nothing changed while it was read (inodes, sizes, ctimes, targets of symbolic
 // links), neither git, rsync nor `poplin push` is at work, no changed document is
 // open for writing, and nothing was written for a quiet period.
-// Events only trigger a scan and say where to look; changes are always found by scanning.
+// Events only trigger a scan; changes are always found by scanning.
 // The ctime is compared, not the mtime, because rsync, cp -p and touch set mtimes.
 //
 // Replacing a symbolic link on the root's path is atomic. It needs no quiet

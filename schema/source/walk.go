@@ -74,7 +74,7 @@ func (w *walker) folder(name, real string) error {
 	}
 	w.scan.folders[path.Join(w.scan.top, real)] = folder{st.id, true}
 
-	err = w.list(dir, w.scan.listings.of(st), name, real)
+	err = w.list(dir, st, name, real)
 	if w.repeats.sizes != nil {
 		w.repeats.sizes[st.id] = w.size() - before
 	}
@@ -82,13 +82,14 @@ func (w *walker) folder(name, real string) error {
 }
 
 // list records the entries of an open folder.
-func (w *walker) list(dir *os.Root, known *listing, name, real string) error {
+func (w *walker) list(dir *os.Root, current stamp, name, real string) error {
 	f, err := dir.Open(".")
 	if err != nil {
 		return walkError(name, err)
 	}
 	defer f.Close()
-	names, err := known.list(f)
+	known := w.scan.listings.of(current.id)
+	names, err := known.list(f, current)
 	if err != nil {
 		return walkError(name, err)
 	}

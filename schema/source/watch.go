@@ -103,7 +103,6 @@ func (w *Watcher) watch(s *scan) (scanAgain bool) {
 
 	if w.pollReason == "" {
 		w.listings = listings{}
-		w.marker = watchMarker(n)
 	}
 	return true
 }
@@ -114,10 +113,7 @@ func (w *Watcher) stopWatching() {
 		_ = w.notifier.Close()
 		w.notifier = nil
 	}
-	if w.marker != nil {
-		_ = w.marker.Close()
-	}
-	w.listings, w.marker = nil, nil
+	w.listings = nil
 }
 
 // pollInterval returns the interval between scans while polling. It is longer for

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -45,7 +44,6 @@ type Watcher struct {
 	notifier     notifier          // nil if inotify is not used
 	watched      map[string]folder // nil if the watches have to be renewed
 	listings     listings          // nil unless inotify reports the changes of all folders
-	marker       *os.File          // see awaitEvents; nil if it is not watched
 	renewed      time.Time         // when they were last renewed
 	last         *scan
 	lastScan     time.Time // when it ended
@@ -174,6 +172,18 @@ func (w *Watcher) Run(ctx context.Context) error {
 	}
 }
 
+// readComplete accepts a tree that was declared complete at the given time. It reads only the files with new stamps,
+// because that is much faster, and the others after the change has had the processors.
+func (w *Watcher) readComplete(declared time.Time) {
+	w.debouncer.completeAt = declared
+	w.listings.forgetStamps()
+	w.scanAndPublish()
+
+	w.debouncer.completeAt = time.Time{}
+	w.scheduleReload()
+	w.next = w.next.Add(w.o.Quiet)
+}
+
 // scheduleReload schedules a scan that renews the watches and reads every file.
 func (w *Watcher) scheduleReload() {
 	w.reader.distrust()
@@ -184,7 +194,7 @@ func (w *Watcher) scheduleReload() {
 // event schedules a scan after an event for a path. Events only trigger scans, which
 // find out what changed. While a tool writes, scans take at most a tenth of the time.
 func (w *Watcher) event(e fsnotify.Event) {
-	w.listings.forget(w.watched[filepath.Dir(e.Name)].id, e)
+	w.listings.forget(w.watched[filepath.Dir(e.Name)].id, e.Name)
 	if !w.last.concerns(e.Name) {
 		return
 	}
@@ -246,12 +256,23 @@ func (w *Watcher) scan() *scan {
 	return w.last
 }
 
+// read reads the files of a scan, and confirms it by another one. That may use the stamps of a tree that was
+// declared complete: they are new, and show that nothing was written between the declaration and the scan.
+func (w *Watcher) read(s *scan) (Tree, error) {
+	return w.reader.read(w.o.Root, s, func() *scan {
+		if !w.debouncer.isDeclaredComplete(s) {
+			w.listings.forgetStamps()
+		}
+		return scanWith(w.o.Root, nil, w.listings)
+	})
+}
+
 // readAndPublish reads the files and publishes the tree.
 func (w *Watcher) readAndPublish(s *scan) decision {
 	start := time.Now()
-	tree, err := w.reader.read(w.o.Root, s, w.scanAfterRead)
+	tree, err := w.read(s)
 	if err != nil {
-		clear(w.listings) // they may be the cause
+		w.listings.forgetStamps() // they may be the cause
 	}
 	if errors.Is(err, errOpen) { // closing the file causes no event
 		return decision{scanAgain, pollInterval(w.scanDuration + time.Since(start)), "a tool is writing: " + err.Error()}
