@@ -32,12 +32,15 @@ type documents struct {
 }
 
 func newDocuments(o Options, kick func(), setStatus func(string)) *documents {
-	return &documents{
+	d := &documents{
 		Follower: revision.NewFollower(o.Log, o.StateDir, subjects.Guards),
 		watcher:  newWatcher(o),
 		changes:  make(chan struct{}, 1), deferredWork: make(chan struct{}, 1), kick: kick, setStatus: setStatus,
 		revocations: make(chan struct{}, 1),
 	}
+
+	d.SetRevocationSignal(d.signalChange)
+	return d
 }
 
 // newWatcher returns a watcher that remembers an interrupted rsync across restarts.

@@ -29,6 +29,8 @@ type Follower struct {
 	stateDir  string
 	subjects  guard.Subjects
 	checkHost func(current, next *schema.Config) guard.Reasons
+	// signalRevocation is that of SetRevocationSignal.
+	signalRevocation func()
 
 	mu             sync.Mutex
 	current        *Revision // the confirmed revision
@@ -66,6 +68,7 @@ func (h *heldRevision) isByHost() bool { return len(h.HeldBack.Of(guard.Host)) >
 func NewFollower(log *slog.Logger, stateDir string, subjects guard.Subjects) *Follower {
 	return &Follower{
 		log: log, parser: parser.New(), stateDir: stateDir, subjects: subjects, source: source.Snapshot{State: source.StateWaiting},
+		signalRevocation: func() {},
 	}
 }
 

@@ -24,6 +24,8 @@ func (f *Follower) node() admission.Node {
 // waits: the check of the host is slow, and may call the follower. It starts again if a revision was
 // accepted or confirmed meanwhile.
 func (f *Follower) decide(next *Revision) admission.Decision {
+	defer f.revokeIfSlow(next)()
+
 	for {
 		n := f.node()
 

@@ -3,11 +3,42 @@ package revision
 import (
 	"maps"
 	"slices"
+	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revision/rollout"
 	"github.com/poplin-net/poplin/schema"
 )
+
+// decisionPatience is how long revocations wait for the decision on their revision. It may have to prove
+// Expectations, or wait for the first round. A usual decision is faster, and its revision takes effect in one step.
+const decisionPatience = 500 * time.Millisecond
+
+// SetRevocationSignal sets a function that is called when revocations take effect while Offer is still running.
+// It must be called before Offer.
+func (f *Follower) SetRevocationSignal(signal func()) { f.signalRevocation = signal }
+
+// revokeIfSlow lets a revision revoke what it would if it were held back, unless stop is called within the
+// decisionPatience. The caller must hold f.mu, also for stop.
+func (f *Follower) revokeIfSlow(next *Revision) (stop func()) {
+	isDecided := false
+	timer := time.AfterFunc(decisionPatience, func() {
+		defer f.signalRevocation()
+		f.mu.Lock()
+		defer f.mu.Unlock()
+
+		if isDecided || f.current == nil || len(admission.CheckCluster(f.current.Config, next.Config)) > 0 {
+			return
+		}
+		_ = panics.Catch(func() error { f.revokeHeld(next); return nil }) // the decision reports the same panic
+	})
+
+	return func() {
+		isDecided = true
+		timer.Stop()
+	}
+}
 
 // revoke takes the nodes and clients that a later revision lacks out of the confirmed one. It replaces earlier revocations.
 func (f *Follower) revoke(next *schema.Config) {

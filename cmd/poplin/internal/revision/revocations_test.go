@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -43,6 +44,25 @@ func TestRevocationAfterACommitAboveTheRemovalLimit(t *testing.T) {
 
 	s.push("revert", network("10.96", 2, 2))
 	s.wantNodes(3)
+}
+
+func TestRevocationWaitsForNoSlowDecision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newRollout(t)
+		revoked := make(chan struct{})
+		s.follower.SetRevocationSignal(func() { close(revoked) })
+
+		s.follower.SetHostCheck(hostGuard(func(_, _ *schema.Config) string {
+			<-revoked
+			s.wantRevisions("a", "", "")
+			s.wantNodes(2)
+			return "overlap"
+		}))
+		s.push("b", network("10.96", 1, 2))
+
+		s.wantRevisions("a", "", "b")
+		s.wantNodes(2)
+	})
 }
 
 func TestRevocationOutlastsAPanic(t *testing.T) {
