@@ -55,6 +55,7 @@ docker.`,
 // environment reads the documents in args[0], if given, or asks the daemon.
 func environment(c *cobra.Command, namespace, runDir string, args []string) (api.Environment, error) {
 	if len(args) == 0 {
+		defer awaitDaemon(c).Stop()
 		e, err := api.NewClient(runDir).Environment(c.Context(), namespace)
 		return e, exit.FromDaemon(err)
 	}

@@ -26,7 +26,9 @@ To undo a revision, revert its commit.`,
 		Example: "  poplin history\n  poplin history -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			log := awaitDaemon(c)
 			h, err := api.NewClient(runDir).History(c.Context())
+			log.Stop()
 			switch {
 			case err != nil:
 				return exit.FromDaemon(err)

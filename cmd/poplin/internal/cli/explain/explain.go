@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
 
@@ -46,7 +47,9 @@ ready, run the command on its node.`,
 			if !found {
 				namespace, name = "default", args[0]
 			}
+			log := waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)
 			e, err := api.NewClient(runDir).ExplainService(c.Context(), namespace, name)
+			log.Stop()
 			if err == nil && output == "json" {
 				err = display.WriteJSON(c.OutOrStdout(), e)
 			} else if err == nil {

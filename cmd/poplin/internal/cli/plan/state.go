@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/plan"
 )
@@ -24,7 +25,9 @@ func NewStateCommand(program cmdutil.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var state plan.State
+			log := waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)
 			err := api.NewClient(host.RunDir).State(c.Context(), &state)
+			log.Stop()
 			if exit.IsStopped(err) {
 				state, err = stateWithoutDaemon(c.Context(), &host, err)
 			}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/waiting"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round/listing"
 	"github.com/poplin-net/poplin/schema"
@@ -98,7 +99,9 @@ func (o statusOptions) showPods(c *cobra.Command, client *api.Client) error {
 }
 
 func (o statusOptions) readClusterPods(c *cobra.Command, client *api.Client) (display.Screen, error) {
+	log := waiting.Start(c.ErrOrStderr(), waiting.ForDaemon)
 	list, err := client.Pods(c.Context(), api.ListQuery{Namespace: o.pods.namespace, Selector: o.pods.selector})
+	log.Stop()
 	summary, _ := json.Marshal(list) // it was decoded from JSON
 
 	write := func(w io.Writer) error { return WriteClusterPods(w, list) }
