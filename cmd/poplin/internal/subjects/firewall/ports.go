@@ -148,6 +148,8 @@ func describePorts(uses []use, r access.Ruleset) []view.Port {
 		return cmp.Or(comparePorts(a.port, b.port), strings.Compare(a.program, b.program), a.address.Compare(b.address))
 	})
 
+	rulesFor := indexGrants(r, uses)
+
 	out := []view.Port{}
 	for len(uses) > 0 {
 		first := uses[0]
@@ -162,11 +164,43 @@ func describePorts(uses []use, r access.Ruleset) []view.Port {
 			p.Addresses = nil
 		}
 
-		p.Access, p.Rules = judge(r, p)
+		p.Access, p.Rules = judge(rulesFor(p.Port), p)
 		out = append(out, p)
 		uses = uses[n:]
 	}
 	return out
+}
+
+// indexGrants returns a function that narrows the rules to the grants that may open a port number of some uses, which are
+// sorted by port. Without it, each row would try each grant.
+func indexGrants(r access.Ruleset, uses []use) func(uint16) access.Ruleset {
+	numbers := slices.Compact(lists.Map(uses, func(u use) uint16 { return u.port.First }))
+	positions := map[uint16][]int{} // in r.Grants
+	var forAll []int
+
+	for position, g := range r.Grants {
+		if len(g.Ports) == 0 {
+			forAll = append(forAll, position)
+		}
+		for _, ports := range g.Ports {
+			for i, _ := slices.BinarySearch(numbers, ports.First); i < len(numbers) && numbers[i] <= ports.Last; i++ {
+				positions[numbers[i]] = append(positions[numbers[i]], position)
+			}
+		}
+	}
+
+	return func(number uint16) access.Ruleset {
+		if number == 0 { // a protocol without ports
+			return r
+		}
+
+		matching := slices.Concat(forAll, positions[number])
+		slices.Sort(matching)
+
+		narrowed := r
+		narrowed.Grants = lists.Map(slices.Compact(matching), func(position int) access.Grant { return r.Grants[position] })
+		return narrowed
+	}
 }
 
 // protocolOf undoes schema.Protocol.Name.
