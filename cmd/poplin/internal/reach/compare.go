@@ -17,6 +17,9 @@ const maxQuestions = 400_000
 // piecesPerQuestion is about the number of outside clients that can reuse an answer in the time of one question.
 const piecesPerQuestion = 50
 
+// maxFurtherWays limits the ways of all answers beyond their first. A question about a Service follows one for each endpoint.
+const maxFurtherWays = 1_200_000
+
 // Difference says that some clients get another verdict at a target.
 type Difference struct {
 	api.ConnectionChange
@@ -39,6 +42,7 @@ func Compare(before, after *Network) (_ []Difference, isComplete bool) {
 
 func newComparison(before, after *Network) *comparison {
 	c := &comparison{before: before, after: after, affected: findAffected(before, after), exposures: map[Server]exposure{}}
+	c.waysLeft = maxFurtherWays
 	c.findClients()
 	return c
 }
@@ -47,7 +51,7 @@ func (c *comparison) run() (_ []Difference, isComplete bool) {
 	targets := c.findTargets()
 	for _, isAffected := range []bool{true, false} {
 		for _, d := range targets {
-			if c.spent() > maxQuestions {
+			if c.isCut || c.spent() > maxQuestions {
 				return c.found, false
 			}
 			if d.isAffected == isAffected {
@@ -56,7 +60,7 @@ func (c *comparison) run() (_ []Difference, isComplete bool) {
 		}
 	}
 
-	isComplete = c.compareEgress()
+	isComplete = c.compareEgress() && !c.isCut
 	return c.found, isComplete
 }
 
@@ -108,7 +112,10 @@ type comparison struct {
 	questions int
 	// listed counts the pieces that the result has without a question of their own.
 	listed int
-	found  []Difference
+	// waysLeft is what remains of maxFurtherWays. isCut says that a question was skipped because nothing remained.
+	waysLeft int
+	isCut    bool
+	found    []Difference
 }
 
 // spent returns what counts against maxQuestions. It includes the listed pieces, so that the limit also bounds the result.
@@ -314,8 +321,13 @@ func variesByEntry(was, is Answer) bool {
 
 // ask compares the answers for one client.
 func (c *comparison) ask(client Client, d dialed) (_ finding, differs bool) {
+	if c.isCut = c.waysLeft < 0; c.isCut {
+		return finding{}, false
+	}
+
 	c.questions += 2
 	was, is := c.before.askDialed(client, d), c.after.askDialed(client, d)
+	c.waysLeft -= len(was) + len(is) - 2
 
 	f := finding{Difference: Difference{Target: d.Target}}
 	f.Before, f.After = was.Verdict(), is.Verdict()

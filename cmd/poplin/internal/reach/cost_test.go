@@ -117,3 +117,20 @@ func TestTargetsOfManyNodes(t *testing.T) {
 		t.Errorf("%d targets for 20 nodes and entries, and %d for 200", small, large)
 	}
 }
+
+// TestWaysOfManyEndpoints checks that a comparison stops within a target if each client has a way to each of many endpoints.
+func TestWaysOfManyEndpoints(t *testing.T) {
+	const (
+		limit   = 2000
+		pod     = "---\n{apiVersion: v1, kind: Pod, metadata: {name: p#, labels: {app: many}}, spec: {nodeName: alpha}}\n"
+		service = "---\n{apiVersion: v1, kind: Service, metadata: {name: many}, spec: {selector: {app: many}, ports: [{port: 80}]}}\n"
+	)
+
+	for n, want := range map[int]bool{15: true, 150: false} {
+		documents := fmt.Sprintf(cluster, "", "ingress: [{}]", "") + goldentest.Repeat(n, pod)
+		ways, isComplete := reach.CompareWithin(network(t, documents), network(t, documents+service), limit)
+		if isComplete != want || ways > limit+n {
+			t.Errorf("%d pods: %d ways, complete: %t", n, ways, isComplete)
+		}
+	}
+}

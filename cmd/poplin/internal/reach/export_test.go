@@ -23,3 +23,11 @@ func CompareSpending(before, after *Network) (_ []Difference, spent int) {
 	found, _ := c.run()
 	return found, c.spent()
 }
+
+// CompareWithin is Compare with another limit than maxFurtherWays, and returns the further ways that it has followed.
+func CompareWithin(before, after *Network, limit int) (ways int, isComplete bool) {
+	c := newComparison(before, after)
+	c.waysLeft = limit
+	_, isComplete = c.run()
+	return limit - c.waysLeft, isComplete
+}
