@@ -19,7 +19,7 @@ func (c *comparison) exposureOf(s Server) exposure {
 	}
 
 	out := exposure{reason: s.String() + " had no port or route for outside clients"}
-	for _, t := range c.before.WaysTo(s, "") {
+	for t := range c.before.WaysTo(s, "") {
 		isURL := t.URL.Path != ""
 		if t.Family == schema.IPv6 || t.Address.Is6() || t.IsInner || t.Node == "" && !t.Address.IsValid() {
 			continue

@@ -17,6 +17,7 @@
 //	web.go       requests to a proxy
 //	trace.go     the nodes and policies that a way passes, for `poplin explain packet`
 //	targets.go   everything that a client can dial, and where it leads
+//	ways.go      everything that leads to one server
 //	clients.go   the clients that the documents tell apart
 //	outsiders.go the outside clients that get the same answers
 //	words.go     the documents that open a way

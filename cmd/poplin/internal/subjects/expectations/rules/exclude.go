@@ -3,6 +3,7 @@ package rules
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -20,7 +21,7 @@ func (p *proof) checkDenied(e entry) string {
 		return (c.Future == nil || isWide) && p.matches(e, c) != api.Fails && !p.isException(p.allow, e, c)
 	}
 
-	p.findWays()
+	p.findFutures()
 	denied := lists.Filter(p.clients, isDenied)
 	unwanted := slices.Concat(denied, lists.Filter(p.futures, isDenied))
 
@@ -32,7 +33,7 @@ func (p *proof) checkDenied(e entry) string {
 	}
 
 	// A statement that no rule could ever break is most likely a typo.
-	isOutside := func(s reach.Server) bool { return s.Address.IsValid() && len(p.network.WaysTo(s, "")) == 1 }
+	isOutside := func(s reach.Server) bool { return s.Address.IsValid() && p.hasOneWay(s) }
 	isServer := func(c reach.Client) bool { return len(p.servers) == 1 && c.Pod.Name != "" && c.Pod == p.servers[0].Pod }
 	switch {
 	case len(denied) == 1 && isServer(denied[0]) && !isWide:
@@ -41,6 +42,17 @@ func (p *proof) checkDenied(e entry) string {
 		return p.expectation.To.Text + " is outside of the cluster, so only pods can be kept from it"
 	}
 	return ""
+}
+
+// hasOneWay reports whether only its own address leads to a server.
+func (p *proof) hasOneWay(s reach.Server) bool {
+	count := 0
+	for range p.network.WaysTo(s, "") {
+		if count++; count > 1 {
+			break
+		}
+	}
+	return count == 1
 }
 
 // checkOnly returns a connection that gets through although no entry of allow stands for its client, or "".
@@ -53,21 +65,33 @@ func (p *proof) checkOnly() string {
 		return slices.ContainsFunc(p.allow, func(e entry) bool { return (!isPod || !e.hasOutsiders) && p.matches(e, c) == api.Passes })
 	}
 
-	p.findWays()
+	p.findFutures()
 	return p.findIntruder(isPublic, slices.DeleteFunc(slices.Concat(p.clients, p.futures), isAllowed))
 }
 
 // findIntruder tries each way to the servers with some clients. It returns a connection that gets through, or else one
-// that may, or "". It needs the results of findWays.
+// that may, or "". If the proof cannot fit into maxWays, it searches only briefly, and never returns "".
 func (p *proof) findIntruder(skipsRoutes bool, clients []reach.Client) (doubt string) {
-	for _, c := range clients {
-		if p.followed > maxWays {
-			return tooLarge
-		}
+	if len(clients) == 0 {
+		return ""
+	}
+	if p.followed > maxWays {
+		return tooLarge
+	}
 
-		for _, w := range p.ways {
-			if !p.mayDial(c, w) || skipsRoutes && w.URL.Path != "" {
+	limit := maxWays
+	ways, fits := p.findWays(skipsRoutes, clients)
+	if !fits {
+		limit = min(limit, p.followed+maxSearched)
+	}
+
+	for _, c := range clients {
+		for _, w := range ways {
+			if !p.mayDial(c, w) {
 				continue
+			}
+			if p.followed > limit {
+				return p.giveUp()
 			}
 
 			for _, found := range p.ask(c, w.Target) {
@@ -84,34 +108,77 @@ func (p *proof) findIntruder(skipsRoutes bool, clients []reach.Client) (doubt st
 			}
 		}
 	}
+
+	if !fits {
+		return p.giveUp()
+	}
 	return doubt
 }
 
-func (p *proof) findWays() {
+// giveUp uses up maxWays, so that further statements add no work, and returns tooLarge.
+func (w *world) giveUp() string {
+	w.followed = maxWays + 1
+	return tooLarge
+}
+
+// targets yields what leads to the servers. It may repeat a target.
+func (p *proof) targets() iter.Seq[reach.Target] {
+	if p.isOnlyURL {
+		return p.network.RequestsFor(*p.expectation.To.URL)
+	}
+
+	return func(yield func(reach.Target) bool) {
+		for _, server := range p.servers {
+			for t := range p.network.WaysTo(server, p.path) {
+				if !yield(t) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// findFutures computes the pods that could be added, from the policies of the servers and of the proxies that lead to them.
+func (p *proof) findFutures() {
 	if p.futures != nil {
 		return
 	}
 
-	var targets []reach.Target
 	var guarded []*schema.Pod
 	for _, server := range p.servers {
-		targets = append(targets, p.network.WaysTo(server, p.path)...)
 		if pod := p.pods[server.Pod]; pod != nil {
 			guarded = append(guarded, pod)
 		}
 	}
-	if p.isOnlyURL {
-		targets = p.network.RequestsFor(*p.expectation.To.URL)
-	}
 
-	if slices.ContainsFunc(targets, func(t reach.Target) bool { return t.URL.Path != "" }) {
+	if p.hasRequests() {
 		guarded = append(guarded, lists.Filter(p.config.Pods, p.isProxy)...)
 	}
 	p.futures = p.futurePods(guarded, lists.Map(p.deny, func(e entry) string { return e.namespace }))
+}
 
+// hasRequests reports whether a request to a proxy leads to the servers.
+func (p *proof) hasRequests() bool {
+	if len(p.config.Routes) == 0 {
+		return false
+	}
+
+	for t := range p.targets() {
+		if t.URL.Path != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// findWays returns the ways that some clients may dial. fits says that what remains of maxWays allows a question for each
+// of those connections. If it does not, the list may be incomplete.
+func (p *proof) findWays(skipsRoutes bool, clients []reach.Client) (ways []way, fits bool) {
+	left := maxWays - p.followed
 	seen := map[reach.Target]bool{}
-	for _, t := range targets {
-		if seen[t] {
+
+	for t := range p.targets() {
+		if seen[t] || skipsRoutes && t.URL.Path != "" {
 			continue
 		}
 		seen[t] = true
@@ -123,8 +190,15 @@ func (p *proof) findWays() {
 				w.candidates[name] = true
 			}
 		}
-		p.ways = append(p.ways, w)
+		ways = append(ways, w)
+
+		if left >= 0 {
+			left -= lists.Count(clients, func(c reach.Client) bool { return p.mayDial(c, w) })
+		} else if len(ways) >= maxSearched {
+			break
+		}
 	}
+	return ways, left >= 0
 }
 
 func (w *world) isProxy(p *schema.Pod) bool { return w.config.Cluster.Ingress.ClassOf(p) != nil }
@@ -136,7 +210,7 @@ func (p *proof) mayDial(c reach.Client, w way) bool {
 		return c.Address.Is4() == w.Address.Is4()
 	case c.Address.IsValid():
 		return w.Family == schema.FamilyOf(c.Address)
-	case w.Via != "" && p.network.IsAnnounced(w.Address), w.Family != 0 && !slices.Contains(p.network.Families(), w.Family):
+	case w.Via != "" && p.network.IsAnnounced(w.Address), w.Family != 0 && !slices.Contains(p.families, w.Family):
 		return false
 	case pod != nil && p.expectation.To.URL != nil && p.isProxy(pod):
 		return false // the proxies serve the URL

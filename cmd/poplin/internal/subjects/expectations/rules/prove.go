@@ -21,6 +21,8 @@ type world struct {
 	config  *schema.Config
 	network *reach.Network
 	rules   *policy.Rules
+	// families are those of the pods.
+	families []schema.Family
 
 	pods map[schema.Name]*schema.Pod
 	// hostPods has the pods in the host's network, by node.
@@ -35,6 +37,9 @@ type world struct {
 
 // maxWays limits the proofs of one revision to a few seconds. A node needs their result before it can accept the revision.
 const maxWays = 1_000_000
+
+// maxSearched is how many ways a statement follows in search of a counterexample if its proof cannot fit into maxWays.
+const maxSearched = 10_000
 
 // tooLarge is the problem of each statement that is not proven within maxWays.
 const tooLarge = "the Expectations of these documents need more than 1,000,000 connections for their proof; " +
@@ -59,6 +64,8 @@ func newWorld(c *schema.Config, published consequence.Published) *world {
 		config: c, network: reach.Assume(c, firewallrules.FilterOf), rules: policy.NewRules(c),
 		pods: map[schema.Name]*schema.Pod{}, hostPods: map[string][]*schema.Pod{}, unknownPorts: unknownPorts,
 	}
+	w.families = w.network.Families()
+
 	for _, p := range c.Pods {
 		w.pods[p.Meta.Name] = p
 		if p.HostNetwork {
@@ -87,8 +94,7 @@ type proof struct {
 	allow, deny []entry
 	clients     []reach.Client
 
-	// ways and futures are nil until a statement needs them.
-	ways    []way
+	// futures is nil until a statement needs it.
 	futures []reach.Client
 }
 
@@ -207,7 +213,7 @@ func (p *proof) checkClient(c reach.Client, isOfGroup bool) string {
 // inEachFamily returns the targets in each family that both they and the pods have.
 func (p *proof) inEachFamily(targets []reach.Target) (out []reach.Target) {
 	for _, t := range targets {
-		families := lists.Filter(p.network.Families(), func(f schema.Family) bool { return p.network.HasFamily(t, f) })
+		families := lists.Filter(p.families, func(f schema.Family) bool { return p.network.HasFamily(t, f) })
 		if len(families) < 2 {
 			families = []schema.Family{0}
 		}
