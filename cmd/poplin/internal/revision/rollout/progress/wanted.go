@@ -173,7 +173,7 @@ func ProbationText(r *api.Rollout) string {
 	case record.PhaseRefused:
 		return "held back: " + r.Reason
 	case record.PhasePreparing:
-		text += "preparing"
+		text += "testing the network without the change first"
 	case record.PhaseReady:
 		text += "waiting until the other nodes are ready"
 	case record.PhasePassed:
