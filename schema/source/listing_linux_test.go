@@ -24,7 +24,7 @@ func steppedWatcher(t *testing.T, root string) *Watcher {
 // declareComplete does what Run does for ReadNow, including the later read of all files. It returns the tree of the first read.
 func declareComplete(w *Watcher) Tree {
 	w.ReadNow()
-	w.readComplete(<-w.readNow)
+	w.readComplete((<-w.readNow).at)
 	tree := w.Latest().Tree
 
 	w.scanAndPublish()
@@ -55,7 +55,7 @@ func TestChangeLooksAtEachFileOnce(t *testing.T) {
 		notice(w, "7.yaml")
 		w.scanAndPublish()
 		w.ReadNow()
-		w.readComplete(<-w.readNow)
+		w.readComplete((<-w.readNow).at)
 
 		if got := contents(w.Latest().Tree)["7.yaml"]; got != "a: 2\n" || known.reads != count+1 {
 			t.Errorf("among %d files: the changed one has %q, after %d stamps", count, got, known.reads)

@@ -57,7 +57,13 @@ type Watcher struct {
 	latest  Snapshot
 	changes chan struct{}
 	reload  chan struct{}
-	readNow chan time.Time // receives the time of a call of ReadNow
+	readNow chan declaration
+}
+
+// declaration is a call of ReadNow.
+type declaration struct {
+	at      time.Time
+	handled chan struct{}
 }
 
 // New returns a watcher. Run starts it.
@@ -79,7 +85,7 @@ func New(o Options) *Watcher {
 		latest:    Snapshot{State: StateWaiting, Problem: "not read yet", At: time.Now()},
 		changes:   make(chan struct{}, 1),
 		reload:    make(chan struct{}, 1),
-		readNow:   make(chan time.Time, 1),
+		readNow:   make(chan declaration, 1),
 	}
 }
 
@@ -103,17 +109,20 @@ func (w *Watcher) Reload() {
 // ReadNow is like Reload, but the caller declares the tree complete. The quiet period
 // applies only if something is written afterwards. Locks of other tools still count.
 // It returns within a few milliseconds, when later writes are sure to have a later ctime.
-func (w *Watcher) ReadNow() {
+// Run closes the result when Latest has the tree, or when the tree has to wait.
+func (w *Watcher) ReadNow() (handled <-chan struct{}) {
 	w.mu.Lock()
-	now := time.Now()
+	d := declaration{time.Now(), make(chan struct{})}
 	select {
-	case <-w.readNow: // an earlier call covers fewer writes
+	case earlier := <-w.readNow: // it covers fewer writes
+		d.handled = earlier.handled
 	default:
 	}
-	w.readNow <- now
+	w.readNow <- d
 	w.mu.Unlock()
 
-	awaitFileClock(now)
+	awaitFileClock(d.at)
+	return d.handled
 }
 
 // awaitFileClock waits until the clock of ctimes has passed t. That clock advances only with the kernel's
@@ -163,8 +172,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 			w.next, w.watched = time.Now(), nil
 		case <-w.reload:
 			w.scheduleReload()
-		case declared := <-w.readNow:
-			w.readComplete(declared)
+		case d := <-w.readNow:
+			w.readComplete(d.at)
+			close(d.handled)
 		case <-timer.C:
 			w.scanAndPublish()
 		}

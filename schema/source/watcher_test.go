@@ -155,7 +155,7 @@ func TestWriteAfterReadNow(t *testing.T) {
 		var now unix.Timespec
 		must(t, unix.ClockGettime(fileClock, &now))
 
-		d := debouncer{completeAt: <-w.readNow}
+		d := debouncer{completeAt: (<-w.readNow).at}
 		if d.isDeclaredComplete(&scan{newest: entry{stamp: stamp{ctime: now.Nano()}}}) {
 			t.Fatal("a write after ReadNow counts as a part of the complete tree")
 		}

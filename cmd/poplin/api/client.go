@@ -96,7 +96,7 @@ func get[T any](ctx context.Context, c *Client, path string) (answer T, err erro
 	return answer, err
 }
 
-// Reload makes the daemon read the documents again and start a round.
+// Reload makes the daemon read the documents again and start a round. It returns when the daemon has checked them.
 func (c *Client) Reload(ctx context.Context) error {
 	return c.call(ctx, http.MethodPost, "/v1/reload", nil, nil)
 }

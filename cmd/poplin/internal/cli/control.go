@@ -45,7 +45,8 @@ func newReloadCommand() *cobra.Command {
 been quiet for a second. Run it when all files are written. The daemon still
 waits while git or rsync is writing.
 
-The command returns before the change is applied; "poplin wait" waits for that.`
+The command returns when the daemon has checked the documents, but before the
+change is applied; "poplin wait" waits for that.`
 	return c
 }
 

@@ -12,10 +12,7 @@ import (
 )
 
 // Reload implements api.Backend.
-func (d *Daemon) Reload(context.Context) error {
-	d.documents.reload()
-	return nil
-}
+func (d *Daemon) Reload(ctx context.Context) error { return d.documents.reload(ctx) }
 
 // Ack implements api.Backend.
 func (d *Daemon) Ack(revision string) error {

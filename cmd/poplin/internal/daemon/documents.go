@@ -23,10 +23,11 @@ const recheckInterval = 2 * time.Second
 type documents struct {
 	*revision.Follower
 	watcher      *source.Watcher
-	changes      chan struct{} // receives when the follower's state has changed; once there is a node, its rollout reads it
-	revocations  chan struct{} // is like changes, for the revocation.Enforcer
-	deferredWork chan struct{} // receives when a round left work for tidy
-	ballast      []byte        // see deferCollection
+	changes      chan struct{}      // receives when the follower's state has changed; once there is a node, its rollout reads it
+	revocations  chan struct{}      // is like changes, for the revocation.Enforcer
+	deferredWork chan struct{}      // receives when a round left work for tidy
+	offers       chan chan struct{} // follow closes each one that it receives, once it has offered the latest snapshot
+	ballast      []byte             // see deferCollection
 	kick         func()
 	setStatus    func(string) // of the systemd unit
 }
@@ -36,7 +37,7 @@ func newDocuments(o Options, kick func(), setStatus func(string)) *documents {
 		Follower: revision.NewFollower(o.Log, o.StateDir, subjects.Guards),
 		watcher:  newWatcher(o),
 		changes:  make(chan struct{}, 1), deferredWork: make(chan struct{}, 1), kick: kick, setStatus: setStatus,
-		revocations: make(chan struct{}, 1),
+		revocations: make(chan struct{}, 1), offers: make(chan chan struct{}),
 	}
 
 	d.SetRevocationSignal(d.signalChange)
@@ -92,6 +93,13 @@ func (d *documents) follow(ctx context.Context) error {
 			nextRecheck = wake.NextRun(start)
 		case <-d.watcher.Changes():
 			changed = d.Offer(d.watcher.Latest())
+		case offered := <-d.offers:
+			select {
+			case <-d.watcher.Changes():
+				changed = d.Offer(d.watcher.Latest())
+			default:
+			}
+			close(offered)
 		}
 
 		if changed {
@@ -103,9 +111,21 @@ func (d *documents) follow(ctx context.Context) error {
 	}
 }
 
-func (d *documents) reload() {
-	d.watcher.ReadNow()
-	d.kick()
+// reload reads the directory now, and returns when the follower has decided on it. From then on, status shows
+// that a new revision is not applied yet, so `poplin wait` cannot take the old one for the result.
+func (d *documents) reload(ctx context.Context) error {
+	defer d.kick()
+	if !wake.Wait(ctx, d.watcher.ReadNow()) {
+		return ctx.Err()
+	}
+
+	offered := make(chan struct{})
+	select {
+	case d.offers <- offered:
+		wake.Wait(ctx, offered)
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }
 
 // signalChange starts the node or a round.

@@ -30,9 +30,11 @@ func TestReloadSkipsTheQuietPeriod(t *testing.T) {
 	defer cancel()
 	running.Go(func() { _ = d.Run(ctx) })
 
-	d.reload()
-	if !wake.Wait(ctx, d.changes) || d.Current() == nil {
-		t.Fatalf("no revision: %s", d.State().Waiting())
+	if err := d.reload(ctx); err != nil || d.Current() == nil {
+		t.Fatalf("no revision when the reload has returned %v: %s", err, d.State().Waiting())
+	}
+	if !wake.Wait(ctx, d.changes) {
+		t.Error("the revision was not announced")
 	}
 }
 
