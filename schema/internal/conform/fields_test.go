@@ -48,7 +48,7 @@ func TestSchemaText(t *testing.T) {
 	for _, k := range v.names {
 		examples, _ := v.lookup("/$defs/" + k)["examples"].([]any)
 		for i, example := range examples {
-			if err := v.kinds()[k].Validate(example); err != nil {
+			if err := v.kinds[k]().Validate(example); err != nil {
 				t.Errorf("%s: example %d: %v", k, i, err)
 			}
 		}

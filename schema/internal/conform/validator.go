@@ -18,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // schemaURL is only a name. Nothing is fetched. A relative one would need access to the
@@ -36,7 +37,7 @@ type Finding struct {
 // Validator has the compiled schema of every kind, and the source of the schema
 // for messages.
 type Validator struct {
-	kinds     func() map[string]*jsonschema.Schema
+	kinds     map[string]func() *jsonschema.Schema
 	names     []string            // of the kinds
 	annotated map[string][]string // see Annotations
 	raw       map[string]any
@@ -49,9 +50,11 @@ var Shared = sync.OnceValue(newValidator)
 // newValidator reads the embedded schema. Like regexp.MustCompile, it panics if that
 // is invalid, which any test notices.
 func newValidator() *Validator {
-	v := &Validator{formats: formats.All()}
-	v.kinds = sync.OnceValue(v.compile)
-	if err := json.Unmarshal(schema.Schema(), &v.raw); err != nil {
+	v := &Validator{formats: formats.All(), kinds: map[string]func() *jsonschema.Schema{}}
+	var source struct {
+		Definitions map[string]json.RawMessage `json:"$defs"`
+	}
+	if err := errors.Join(json.Unmarshal(schema.Schema(), &v.raw), json.Unmarshal(schema.Schema(), &source)); err != nil {
 		panic(err)
 	}
 
@@ -63,6 +66,7 @@ func newValidator() *Validator {
 
 	v.annotated = map[string][]string{}
 	for _, kind := range v.names {
+		v.kinds[kind] = sync.OnceValue(func() *jsonschema.Schema { return v.compile(kind, source.Definitions) })
 		if at := "/$defs/" + kind + "/properties/metadata/properties/annotations"; v.lookup(at) != nil {
 			v.annotated[kind] = slices.Sorted(maps.Keys(v.lookup(at + "/properties")))
 		}
@@ -70,8 +74,23 @@ func newValidator() *Validator {
 	return v
 }
 
-// compile compiles the schema of every kind. That takes longer than parsing a small tree.
-func (v *Validator) compile() map[string]*jsonschema.Schema {
+// reference matches a $ref. Its group is the definition into which it leads.
+var reference = text.Pattern(`"#/\$defs/(\w+)`)
+
+// compile compiles the schema of a kind from the definitions that it needs. The library checks
+// all that it gets, and that takes longer for the whole schema than parsing a small tree.
+func (v *Validator) compile(kind string, definitions map[string]json.RawMessage) *jsonschema.Schema {
+	needed := map[string]json.RawMessage{}
+	for names := []string{kind}; len(names) > 0; names = names[1:] {
+		if name := names[0]; needed[name] == nil {
+			needed[name] = definitions[name]
+			for _, match := range reference().FindAllSubmatch(needed[name], -1) {
+				names = append(names, string(match[1]))
+			}
+		}
+	}
+	source, _ := json.Marshal(map[string]any{"$defs": needed}) // they are valid JSON
+
 	c := jsonschema.NewCompiler()
 	c.Draft = jsonschema.Draft2020
 	// Without this the library treats formats of this draft as comments.
@@ -82,15 +101,10 @@ func (v *Validator) compile() map[string]*jsonschema.Schema {
 			return !isString || f.OK(s)
 		}
 	}
-	if err := c.AddResource(schemaURL, bytes.NewReader(schema.Schema())); err != nil {
+	if err := c.AddResource(schemaURL, bytes.NewReader(source)); err != nil {
 		panic(err)
 	}
-
-	kinds := map[string]*jsonschema.Schema{}
-	for _, kind := range v.names {
-		kinds[kind] = c.MustCompile(schemaURL + "#/$defs/" + kind)
-	}
-	return kinds
+	return c.MustCompile(schemaURL + "#/$defs/" + kind)
 }
 
 // resolve merges what $ref refers to into the schemas that have one.
@@ -137,7 +151,7 @@ func (v *Validator) Check(kind string, document *syntax.Node) ([]Finding, []Harm
 
 // validate returns what the schema of the kind refuses, in any order.
 func (v *Validator) validate(kind string, document *syntax.Node) []Finding {
-	err := v.kinds()[kind].Validate(document.JSON())
+	err := v.kinds[kind]().Validate(document.JSON())
 	if err == nil {
 		return nil
 	}
