@@ -255,9 +255,14 @@ func (c *comparison) change(ctx context.Context, p *contestant, row string, upda
 	return errors.Join(<-updated, err, p.awaitIdle(ctx))
 }
 
-// onlyPoplin measures a change without `poplin reload`, and the first one after a restart.
+// onlyPoplin measures changes with a request in the place of `poplin reload`, one with neither, and the first one after a restart.
 func (c *comparison) onlyPoplin(ctx context.Context, p *contestant) (err error) {
 	own := p.proxy.(*poplinProxy)
+	for range min(c.rounds, 3) {
+		if err := c.change(ctx, p, "the same with a request to the socket (ms)", own.request); err != nil {
+			return err
+		}
+	}
 	if err := c.change(ctx, p, "the same with the quiet second (ms)", own.write); err != nil {
 		return err
 	}

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 )
 
 // poplinProxy is the daemon, with one file for each service.
@@ -62,6 +64,14 @@ func (p *poplinProxy) update(ctx context.Context, n *node, service int, document
 		return fmt.Errorf("poplin reload: %w: %s", err, text)
 	}
 	return nil
+}
+
+// request is update without the start of a command. kube-proxy's changes need none either.
+func (p *poplinProxy) request(ctx context.Context, n *node, service int, documents string) error {
+	if err := p.write(ctx, n, service, documents); err != nil {
+		return err
+	}
+	return api.NewClient(n.path("run")).Reload(ctx)
 }
 
 // kubeProxy is kube-proxy with its default timings.
