@@ -41,7 +41,8 @@ func TestCostOfCheckSize(t *testing.T) {
 func TestBoundIsNeverTooLow(t *testing.T) {
 	for c := allButOne(20); len(c.Policies) > 0; c.Policies = c.Policies[1:] {
 		for _, node := range []string{"node-0", "node-3"} {
-			if bound, exact := estimate(c, node, true), estimate(c, node, false); bound.grants < exact.grants || bound.ranges < exact.ranges {
+			bound, exact := estimate(c, node, true), estimate(c, node, false)
+			if bound.grants < exact.grants || bound.ranges < exact.ranges {
 				t.Fatalf("%d policies, %s: the bound is %v, and the size %v", len(c.Policies), node, bound, exact)
 			}
 		}

@@ -71,7 +71,8 @@ func (c *policyChecker) policySizeRule() {
 		size.add(doc.policy)
 
 		if limit, what := size.exceeded(); limit > 0 {
-			c.refuse(doc, "/metadata/name", "with this policy there are more than %d %s, which is the limit; combine or remove some", limit, what)
+			c.refuse(doc, "/metadata/name",
+				"with this policy there are more than %d %s, which is the limit; combine or remove some", limit, what)
 			return
 		}
 	}

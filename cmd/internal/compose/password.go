@@ -73,5 +73,6 @@ func IsPassword(name, value string) bool {
 
 // isLiteral reports whether a text, in which a $ stands for each variable, can be a password itself.
 func isLiteral(text string) bool {
-	return strings.Trim(text, "$:-_ ") != "" && !switchValue().MatchString(text) && !shellValue().MatchString(text) && !pathValue().MatchString(text)
+	return strings.Trim(text, "$:-_ ") != "" &&
+		!switchValue().MatchString(text) && !shellValue().MatchString(text) && !pathValue().MatchString(text)
 }

@@ -34,6 +34,8 @@ var (
 	percentRange = text.Pattern(`^(100|[0-9]{1,2})%$`)
 )
 
+func isLinkName(s string) bool { return linkName().MatchString(s) && s != "." && s != ".." }
+
 // All lists the formats of the schema by name.
 func All() map[string]Format {
 	ok := func(what string, check func(string) bool) Format { return Format{what, check} }
@@ -69,7 +71,7 @@ func All() map[string]Format {
 		"duration-positive":  ok("a duration such as 72h or 90m, above zero", func(s string) bool { d, err := time.ParseDuration(s); return err == nil && d > 0 }),
 		"port-range":         ok("a port range such as 30000-32767, the lower port first", func(s string) bool { _, ok := ParsePortRange(s); return ok }),
 		"node-port-address":  ok("primary, all or a CIDR without host bits", func(s string) bool { return s == "primary" || s == "all" || isCIDR(s) }),
-		"interface-name":     ok("a network interface's name (1 to 15 characters, without space, / : or %)", func(s string) bool { return linkName().MatchString(s) && s != "." && s != ".." }),
+		"interface-name":     ok("a network interface's name (1 to 15 characters, without space, / : or %)", isLinkName),
 		"ports":              ok("a port or a range with an optional protocol, such as 22, 53/udp or 60000-61000/udp", isPorts),
 		"ip-protocol":        ok("the name or number of an IP protocol, such as vrrp, gre, esp or 112", isProtocol),
 		"sender":             ok("an IP address, a range such as 192.0.2.0/24 without host bits, or nodes", isSender),

@@ -42,7 +42,8 @@ func TestTooLargeProofFails(t *testing.T) {
 	if errors := Prove(goldentest.Config(t, nodePorts(2)+closed), nil); len(errors) > 0 {
 		t.Errorf("2 nodes: %v", errors)
 	}
-	if errors := Prove(goldentest.Config(t, nodePorts(200)+closed), nil); len(errors) != 1 || !strings.Contains(errors[0].Message, tooLarge) {
+	errors := Prove(goldentest.Config(t, nodePorts(200)+closed), nil)
+	if len(errors) != 1 || !strings.Contains(errors[0].Message, tooLarge) {
 		t.Errorf("200 nodes: %v", errors)
 	}
 }
