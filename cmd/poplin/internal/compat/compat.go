@@ -1,10 +1,10 @@
 // Package compat tests the promises of docs/reference/compatibility.md. Only tests import it.
 //
 // testdata has the stored state of every release and format, which never changes. It also describes the interfaces of
-// one release, record.PreviousRelease: what its manual shows, and what its programs exchange with ours during an
+// the releases from record.PreviousRelease on: what their manuals show, and what their programs exchange with ours during an
 // upgrade. Those fixtures have neither Go names nor defaults. They are written with
 //
-//	POPLIN_SAVE_RELEASE=1 go test -count=1 -run Compatible ./cmd/poplin/...
+//	POPLIN_SAVE_RELEASE=VERSION go test -count=1 -run Compatible ./cmd/poplin/...
 package compat
 
 import (
@@ -45,19 +45,23 @@ func fixturePath(t testing.TB, release, name string) string {
 	return filepath.Join(Root(t), "cmd/poplin/internal/compat/testdata", release, name)
 }
 
-// Released returns a fixture of the previous release. With POPLIN_SAVE_RELEASE, it first saves the result of current.
-func Released(t *testing.T, name string, current func() []byte) []byte {
+// Released returns a fixture of each release that has it, by the release's version. The previous release must be one of them.
+// With POPLIN_SAVE_RELEASE, it first saves the result of current for that version.
+func Released(t *testing.T, name string, current func() []byte) map[string][]byte {
 	t.Helper()
-	path := fixturePath(t, record.PreviousRelease, name)
-	if os.Getenv("POPLIN_SAVE_RELEASE") != "" {
-		save(t, path, current())
+	if release := os.Getenv("POPLIN_SAVE_RELEASE"); release != "" {
+		save(t, fixturePath(t, release, name), current())
 	}
 
-	saved, err := os.ReadFile(path)
-	if len(saved) == 0 {
-		t.Fatalf("%s is empty: %v", path, err)
+	fixtures := map[string][]byte{}
+	for _, path := range append(Fixtures(t, name), fixturePath(t, record.PreviousRelease, name)) {
+		saved, err := os.ReadFile(path)
+		if len(saved) == 0 {
+			t.Fatalf("%s is empty: %v", path, err)
+		}
+		fixtures[filepath.Base(filepath.Dir(path))] = saved
 	}
-	return saved
+	return fixtures
 }
 
 func save(t *testing.T, path string, content []byte) {
@@ -73,21 +77,23 @@ func save(t *testing.T, path string, content []byte) {
 	}
 }
 
-// Keeps checks that lines, which describe an interface of this build, include those of the previous release.
+// Keeps checks that lines, which describe an interface of this build, include those of the releases.
 func Keeps(t *testing.T, name string, lines []string) {
 	t.Helper()
 	lines = slices.Compact(slices.Sorted(slices.Values(lines)))
 	current := func() []byte { return []byte(strings.Join(lines, "\n") + "\n") }
 
-	var missing []string
-	for line := range strings.Lines(string(Released(t, name, current))) {
-		if _, found := slices.BinarySearch(lines, strings.TrimSuffix(line, "\n")); !found {
-			missing = append(missing, line)
+	for release, fixture := range Released(t, name, current) {
+		var missing []string
+		for line := range strings.Lines(string(fixture)) {
+			if _, found := slices.BinarySearch(lines, strings.TrimSuffix(line, "\n")); !found {
+				missing = append(missing, line)
+			}
 		}
-	}
 
-	if len(missing) > 0 {
-		t.Errorf("removed or changed since %s:\n%sIf users gain by that, delete these lines from %s, and add the step to CHANGELOG.md.",
-			record.PreviousRelease, strings.Join(missing, ""), name)
+		if len(missing) > 0 {
+			t.Errorf("removed or changed since %s:\n%sIf users gain by that, delete these lines from %s, and add the step to CHANGELOG.md.",
+				release, strings.Join(missing, ""), name)
+		}
 	}
 }

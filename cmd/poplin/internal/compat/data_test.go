@@ -60,8 +60,14 @@ func keepsValues(t *testing.T, what string, saved, now []byte) {
 // TestCompatibleDocuments checks that trees stay valid and keep their automatic addresses and ports, on which
 // the nodes of both releases must agree. In the fixture, the file NAME.automatic ends each tree.
 func TestCompatibleDocuments(t *testing.T) {
+	for release, fixture := range Released(t, "documents.txtar", func() []byte { return validTrees(t) }) {
+		t.Run(release, func(t *testing.T) { keepsTrees(t, fixture) })
+	}
+}
+
+func keepsTrees(t *testing.T, fixture []byte) {
 	var files []schema.File
-	for _, f := range txtar.Parse(Released(t, "documents.txtar", func() []byte { return validTrees(t) })).Files {
+	for _, f := range txtar.Parse(fixture).Files {
 		if !strings.HasSuffix(f.Name, ".automatic") {
 			files = append(files, schema.File{Path: f.Name, Content: f.Data})
 			continue

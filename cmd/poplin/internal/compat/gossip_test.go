@@ -15,10 +15,16 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// TestCompatibleGossip checks that this build accepts the messages of the previous release, and sends
-// them in a form that it reads. A line has the first two bytes in hexadecimal, then the rest.
+// TestCompatibleGossip checks that this build accepts the messages of the releases, and sends
+// them in a form that they read. A line has the first two bytes in hexadecimal, then the rest.
 func TestCompatibleGossip(t *testing.T) {
-	for line := range bytes.Lines(Released(t, "gossip.txt", encodeEveryMessage)) {
+	for release, fixture := range Released(t, "gossip.txt", encodeEveryMessage) {
+		t.Run(release, func(t *testing.T) { keepsMessages(t, fixture) })
+	}
+}
+
+func keepsMessages(t *testing.T, fixture []byte) {
+	for line := range bytes.Lines(fixture) {
 		var header, body []byte
 		_, err := fmt.Sscanf(string(line), "%x %s", &header, &body)
 		must(t, err)
