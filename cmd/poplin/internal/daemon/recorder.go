@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -19,6 +20,8 @@ type statusRecorder struct {
 	outcome   revisionOutcome
 	endpoints endpointHistory
 	relapses  relapses
+	// lastSynced is the latest SyncedDigest that was not empty.
+	lastSynced string
 }
 
 // snapshot returns a copy.
@@ -97,11 +100,12 @@ func (s *statusRecorder) recordRound(r reconciler.Round) round.Snapshot {
 			s.LastApply.Reaction = took.String()
 		}
 	}
-	if r.Err == nil || len(r.Done) > 0 {
-		now := r.Started.Add(r.Took)
-		if s.Applied == nil || len(r.Plan) > 0 {
-			s.Applied = &now
-		}
+
+	// A new revision may need no operation of the round, for example if it changes only the firewall.
+	isNew := s.SyncedDigest != "" && s.SyncedDigest != s.lastSynced
+	s.lastSynced = cmp.Or(s.SyncedDigest, s.lastSynced)
+	if (r.Err == nil || len(r.Done) > 0) && (s.Applied == nil || len(r.Plan) > 0 || isNew) {
+		s.Applied = new(r.Started.Add(r.Took))
 	}
 
 	s.outcome.record(s.Snapshot)
