@@ -43,7 +43,7 @@ a client, delete its document. poplin status pods lists the clients of a node.`,
 		Example: "  poplin client add ada --node vps --file ada.conf network",
 		Args:    cobra.NoArgs,
 	}
-	c.AddCommand(newClientAddCommand(), newClientShowCommand())
+	c.AddCommand(newClientAddCommand(), newClientRekeyCommand(), newClientShowCommand())
 	return c
 }
 
@@ -73,11 +73,7 @@ prints, and an open UDP port: 51820 by default.`,
 	flags := c.Flags()
 	flags.StringVar(&f.request.Node, "node", "", "node to which the client connects")
 	flags.StringToStringVarP(&f.request.Labels, "label", "l", nil, "a label of the Pod as `KEY=VALUE`; repeat it for several")
-	flags.StringVar(&f.request.PublicKey, "public-key", "", "the client's own public key; the file then lacks the private one")
-	flags.Var(&f.options.Endpoint, "endpoint", endpointUsage)
-	flags.Var(&f.options.SplitDNS, "split-dns", splitDNSUsage)
-	flags.StringVar(&f.file, "file", "", "write the client's file to this `PATH`, which must not exist, instead of printing it")
-	flags.BoolVar(&f.qr, "qr", false, "print the file as a QR code for a phone")
+	f.addKeyFlags(c)
 	return c
 }
 
@@ -106,36 +102,17 @@ func nameAndDirectory(_ *cobra.Command, args []string) error {
 }
 
 func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
-	dir, hasOwnKey := args[1], f.request.PublicKey != ""
-
-	switch {
-	case f.request.Node == "":
+	if f.request.Node == "" {
 		return errors.New("--node is required: the node to which the client connects")
-	case dir == "-":
-		return errors.New("DIR must be a directory, because the Pod is written there")
-	case hasOwnKey && f.qr:
-		return errors.New("--qr needs the private key, so it cannot be used with --public-key")
-	case !hasOwnKey && c.Flags().Changed("public-key"):
-		return errors.New("--public-key is empty")
-	case f.file == "" && c.Flags().Changed("file"):
-		return errors.New("--file is empty")
-	case f.options.SplitDNS != "" && f.qr:
-		return errors.New("--split-dns is for laptops, so it cannot be used with --qr")
-	case f.file != "" && f.qr:
-		return errors.New("--qr prints to the terminal, so it cannot be used with --file")
 	}
 	if f.request.Name, err = schema.ParseName(args[0]); err != nil {
 		return err
 	}
 
-	var privateKey string
-	if !hasOwnKey {
-		if err := f.protectOutput(c, dir); err != nil {
-			return err
-		}
-		if privateKey, f.request.PublicKey, err = clients.NewKey(); err != nil {
-			return exit.With(exit.Runtime, err)
-		}
+	dir := args[1]
+	privateKey, err := f.chooseKey(c, dir)
+	if err != nil {
+		return err
 	}
 
 	document, config, err := f.newDocument(c, dir)
@@ -147,10 +124,7 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 		return fmt.Errorf("nothing was written, because the Pod would be outside of the git repository %s; use that as DIR", clone)
 	}
 
-	output, err := clients.File(config, clients.Find(config, f.request.Name), f.options, privateKey)
-	if err == nil && f.qr {
-		output, err = clients.QRCode(output)
-	}
+	output, err := f.render(config, f.request.Name, privateKey)
 	if err != nil {
 		return err
 	}
@@ -226,24 +200,51 @@ func (f *clientFlags) writeNextSteps(w io.Writer, config *schema.Config, path st
 	}
 }
 
-func (f *clientFlags) show(c *cobra.Command, args []string) error {
+// readClient reads the directory that the arguments name, and finds their client.
+func readClient(c *cobra.Command, args []string) ([]schema.File, *schema.Config, *schema.Pod, error) {
 	name, err := schema.ParseName(args[0])
 	if err != nil {
-		return err
+		return nil, nil, nil, err
 	}
 
 	tree, err := cmdutil.ReadSource(c, args[1])
 	if err != nil {
-		return err
+		return nil, nil, nil, err
 	}
 	config, err := cmdutil.ParseFiles(tree.Files)
 	if err != nil {
-		return err
+		return nil, nil, nil, err
 	}
 
 	pod := clients.Find(config, name)
 	if pod == nil || !pod.IsClient() {
-		return fmt.Errorf("the documents have no client %s", name)
+		return nil, nil, nil, fmt.Errorf("the documents have no client %s", name)
+	}
+	return tree.Files, config, pod, nil
+}
+
+// render returns the file of a client, or its QR code.
+func (f *clientFlags) render(config *schema.Config, name schema.Name, privateKey string) (string, error) {
+	output, err := clients.File(config, clients.Find(config, name), f.options, privateKey)
+	if err != nil || !f.qr {
+		return output, err
+	}
+	return clients.QRCode(output)
+}
+
+// writeOutput prints the file of a client, or saves it.
+func (f *clientFlags) writeOutput(out io.Writer, output string) error {
+	if f.file != "" {
+		return cmdutil.CreateFile(f.file, []byte(output), 0o600)
+	}
+	_, err := io.WriteString(out, output)
+	return err
+}
+
+func (f *clientFlags) show(c *cobra.Command, args []string) error {
+	_, config, pod, err := readClient(c, args)
+	if err != nil {
+		return err
 	}
 
 	output, err := clients.File(config, pod, f.options, "")
@@ -268,63 +269,12 @@ func (f *clientFlags) writeClient(ctx context.Context, out io.Writer, dir string
 	if err == nil && !slices.ContainsFunc(tree.Files, func(f schema.File) bool { return bytes.Equal(f.Content, document.Content) }) {
 		err = fmt.Errorf("nothing was written, because nodes would not read %s; see .poplinignore", path)
 	}
-	if err == nil && f.file != "" {
-		err = cmdutil.CreateFile(f.file, []byte(output), 0o600)
-	} else if err == nil {
-		_, err = io.WriteString(out, output)
+	if err == nil {
+		err = f.writeOutput(out, output)
 	}
 
 	if err != nil {
 		return errors.Join(err, os.Remove(path))
-	}
-	return nil
-}
-
-// protectOutput keeps a private key away from git and from other users, if the output is a file.
-func (f *clientFlags) protectOutput(c *cobra.Command, dir string) error {
-	const stdout = "/proc/self/fd/1"
-
-	if f.file != "" {
-		parent, err := filepath.Abs(filepath.Dir(f.file))
-		if err == nil {
-			parent, err = filepath.EvalSymlinks(parent)
-		}
-		if err != nil {
-			return fmt.Errorf("--file: %w", err)
-		}
-		return checkKeyPath(c, filepath.Join(parent, filepath.Base(f.file)), dir)
-	}
-
-	// Without /proc, the path of the file is unknown.
-	if info, err := os.Stdout.Stat(); !cmdutil.IsLinux && err == nil && info.Mode().IsRegular() {
-		return errors.New("on this system, write the private key with --file instead of a redirection")
-	}
-
-	path, _ := os.Readlink(stdout)
-	if info, err := os.Stat(stdout); err != nil || !info.Mode().IsRegular() || !filepath.IsAbs(path) {
-		return nil
-	}
-
-	_ = os.Chmod(stdout, 0o600) // not every file system has modes
-	return checkKeyPath(c, path, dir)
-}
-
-// checkKeyPath refuses an absolute path below the documents for a private key, and warns of one in any git repository.
-func checkKeyPath(c *cobra.Command, path, dir string) error {
-	documents, _ := os.Stat(dir) // reading the documents reports the error
-	isInClone := false
-
-	for parent := filepath.Dir(path); parent != "/"; parent = filepath.Dir(parent) {
-		if info, _ := os.Stat(parent); os.SameFile(info, documents) {
-			return fmt.Errorf("%s would put the private key among the documents; write the output elsewhere", path)
-		}
-		if _, err := os.Stat(filepath.Join(parent, ".git")); err == nil {
-			isInClone = true
-		}
-	}
-
-	if isInClone {
-		display.Printf(c.ErrOrStderr(), "Warning: %s gets the private key; move it out of the git repository\n", path)
 	}
 	return nil
 }
