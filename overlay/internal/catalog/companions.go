@@ -5,8 +5,7 @@ var projectProblems = []Problem{
 		Code: "project-refused", Level: Serious,
 		Meaning: "The host cannot prepare a project, for example because an image or a variable is missing, or because a service " +
 			"would [start without its data](guides/change-data.md). The attempt has stopped no container.",
-		Remedy: "Add what is missing on the host, or correct or revert the commit. `poplin status projects` shows the state on " +
-			"each host.",
+		Remedy: "Add what is missing on the host, or correct or revert the commit.",
 	},
 	{
 		Code: "project-failed", Level: Serious,
@@ -32,19 +31,18 @@ var projectProblems = []Problem{
 		Code: "project-warning", Level: Warning,
 		Meaning: "A project may not run as its author means it, for example because an image is pulled whose `build` has no " +
 			"source. It is deployed all the same.",
-		Remedy: "Correct the project or the host as the problem says. `poplin status projects` lists all warnings.",
+		Remedy: "Correct the project or the host as the problem says.",
 	},
 	{
 		Code: "projects-readable", Level: Serious,
-		Meaning: "All users of the host can enter the directory of a project, because `/srv/poplin` is open. The deployer closes it " +
-			"only before the host's first project.",
+		Meaning: "All users of the host can enter the directory of a project, because `/srv/poplin` is open.",
 		Remedy: "Run `chgrp poplin-read /srv/poplin && chmod 750 /srv/poplin`. Containers keep their mounts. Add the users who need " +
 			"these files to that group.",
 	},
 	{
 		Code: "deployer-stuck", Level: Serious,
-		Meaning: "`poplin-deploy` runs, but takes no commits, for example because they need no signatures.",
-		Remedy:  "Correct the cause that the problem names. `journalctl -u poplin-deploy` shows the log.",
+		Meaning: "`poplin-deploy` runs, but takes no commits, for example because `poplin sync` does not verify their signatures.",
+		Remedy:  "Correct the cause that the problem names.",
 	},
 	{
 		Code: "deployer-down", Level: Serious,
@@ -72,7 +70,7 @@ var notificationProblems = []Problem{
 	{
 		Code: "notify-failed", Level: Serious,
 		Meaning: "A [target](reference/notifications.md#if-a-target-is-down) has not taken this node's messages for a minute.",
-		Remedy:  "Let the node reach the target, or change its URL with `poplin-notify setup`. `poplin-notify test` tries it.",
+		Remedy:  "Let the node reach the target, or change its URL with `poplin-notify setup`.",
 	},
 	{
 		Code: "notifier-down", Level: Serious,

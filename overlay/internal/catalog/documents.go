@@ -70,7 +70,7 @@ var documentProblems = []Problem{
 	{
 		Code: "nodes-behind", Level: Warning, Causes: removal,
 		Meaning: "Some nodes have rolled the newest revision back, or hold it back.",
-		Remedy:  "Run `poplin status` on one of those nodes. It says how to go on.",
+		Remedy:  "Run `poplin status` on one of those nodes.",
 	},
 	{
 		Code: "revisions-differ", Level: Warning, Causes: removal,
@@ -104,9 +104,9 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "sync-stray-files", Level: Warning,
-		Meaning: "A checkout has files that `poplin sync` did not write, such as the data of a container. They are kept: " +
-			"[move them out](guides/files.md#move-data-out-of-the-checkout).",
-		Remedy: "Stop the containers that write there, move their data to `/srv/NAME`, and mount that.",
+		Meaning: "A checkout has files that `poplin sync` did not write, such as the data of a container. They are kept.",
+		Remedy: "Stop the containers that write there, [move their data](guides/files.md#move-data-out-of-the-checkout) to " +
+			"`/srv/NAME`, and mount that.",
 	},
 	{
 		Code: "sync-stale", Level: Critical,
@@ -134,7 +134,7 @@ var documentProblems = []Problem{
 	{
 		Code: "update-failed", Level: Critical,
 		Meaning: "A whole update failed.",
-		Remedy:  "Remove the cause that the error names. The daemon retries, and `poplin plan` shows the pending changes.",
+		Remedy:  "Remove the cause that the error names. The daemon retries.",
 	},
 	{
 		Code: "state-unsaved", Level: Critical, Causes: []string{"state-unsaved"},

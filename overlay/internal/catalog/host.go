@@ -15,10 +15,8 @@ var hostProblems = []Problem{
 	},
 	{
 		Code: "port-taken", Level: Either,
-		Meaning: "A Service or a host port has the port of the host's SSH server. A warning if it has the port of another program. " +
-			"A revision that would newly take either is [held back](guides/rollout.md#a-port-is-in-use). `poplin plan` also warns if a " +
-			"program uses the port for [WireGuard clients](guides/clients.md).",
-		Remedy: "Choose another port in the documents, or stop or move the program. `ss -lntup` and `docker ps` show it.",
+		Meaning: "A Service or a host port has the port of the host's SSH server. A warning if it has the port of another program.",
+		Remedy:  "Choose another port in the documents, or stop or move the program. `ss -lntup` and `docker ps` show it.",
 	},
 	{
 		Code: "ephemeral-ports", Level: Either,
@@ -54,13 +52,13 @@ var hostProblems = []Problem{
 	{
 		Code: "firewall-failed", Level: Critical,
 		Meaning: "The daemon cannot load [the firewall](guides/firewall.md), so ports are open or closed against the documents.",
-		Remedy:  "Correct the error that the problem names, often a missing kernel module. The daemon keeps trying.",
+		Remedy:  "Correct the error that the problem names, often a missing kernel module.",
 	},
 	{
 		Code: "firewall-incomplete", Level: Serious,
 		Meaning: "The daemon cannot load an audit, read the host, save the firewall for the next boot, or check the connections " +
 			"that began without it.",
-		Remedy: "Correct the error that the problem names. The daemon keeps trying.",
+		Remedy: "Correct the error that the problem names.",
 	},
 	{
 		Code: "firewall-switched-off", Level: Serious,
@@ -76,7 +74,7 @@ var hostProblems = []Problem{
 		Code: "firewall-drops", Level: Either,
 		Meaning: "A chain of another program drops packets that the node needs. A warning if it only drops pings of the pod " +
 			"ranges, keeps pods from other networks, or closes the second address family of a relay.",
-		Remedy: "Let the packets through [that firewall](guides/other-firewalls.md). The problem names the chain and what to change.",
+		Remedy: "Let the packets through [that firewall](guides/other-firewalls.md).",
 	},
 	{
 		Code: "shutting-down", Level: Warning,
@@ -112,7 +110,7 @@ var hostProblems = []Problem{
 	{
 		Code: "conntrack-full", Level: Critical,
 		Meaning: "The connection tracking table is full.",
-		Remedy:  "Raise `net.netfilter.nf_conntrack_max`. `conntrack -L` lists the connections.",
+		Remedy:  "Raise `net.netfilter.nf_conntrack_max`.",
 	},
 	{
 		Code: "pings-ignored", Level: Warning,
@@ -135,16 +133,14 @@ var hostProblems = []Problem{
 	},
 	{
 		Code: "underlay-missing", Level: Warning,
-		Meaning: "A host of a [mesh](reference/mesh.md#when-addresses-change) has no address that it may use for node ports. Its pods " +
-			"and their Services work locally.",
+		Meaning: "A host of a [mesh](reference/mesh.md#when-addresses-change) has no address that it may use for node ports.",
 		Remedy: "Check the cable or Wi-Fi of the host, and its DHCP client. If it has moved to another network, correct " +
 			"`--underlay` or `spec.addresses` of its Node.",
 	},
 	{
 		Code: "node-name-unresolved", Level: Warning,
-		Meaning: "The [DNS name of a peer](guides/mesh.md#use-a-host-at-home-as-the-relay) does not resolve. The node keeps its last " +
-			"addresses.",
-		Remedy: "Check the DNS record, `/etc/resolv.conf` of this host, and `spec.advertise` of the peer's Node.",
+		Meaning: "The [DNS name of a peer](guides/mesh.md#use-a-host-at-home-as-the-relay) does not resolve.",
+		Remedy:  "Check the DNS record, `/etc/resolv.conf` of this host, and `spec.advertise` of the peer's Node.",
 	},
 	{
 		Code: "family-missing", Level: Warning,

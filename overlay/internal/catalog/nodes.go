@@ -5,13 +5,13 @@ var revocationProblems = []Problem{
 		Code: "revocation-failed", Level: Critical,
 		Meaning: "This host may still admit a [removed node, client or key](guides/remove-node.md): the kernel refuses the change, or " +
 			"cannot be read.",
-		Remedy: "Remove the cause that the error names, or reboot the host. The daemon keeps trying.",
+		Remedy: "Remove the cause that the error names, or reboot the host.",
 	},
 	{
 		Code: "revocation-unconfirmed", Level: Serious,
 		Meaning: "Another node may still admit a [removed node, client or key](guides/remove-node.md), usually because it lacks the " +
 			"commit.",
-		Remedy: "Run `poplin status` on that node. It lacks the commit, or cannot apply it.",
+		Remedy: "Run `poplin status` on that node.",
 	},
 }
 
@@ -92,7 +92,7 @@ var nodeProblems = []Problem{
 		Code: "path-lossy", Level: Warning,
 		Meaning: "The path to a node of a mesh [keeps losing packets](reference/mesh.md#failing-and-lossy-lines), and no relay does " +
 			"better.",
-		Remedy: "Check the cable or Wi-Fi, the router and the load at both ends. The warning ends some minutes after the losses.",
+		Remedy: "Check the cable or Wi-Fi, the router and the load at both ends.",
 	},
 	{
 		Code: "advertised-port-closed", Level: Warning,
@@ -111,22 +111,19 @@ var nodeProblems = []Problem{
 	{
 		Code: "node-key-differs", Level: Critical,
 		Meaning: "With [node keys](guides/node-keys.md), [clients](guides/clients.md) or the backend `wireguard`, this host lacks the " +
-			"key of its " +
-			"Node document. The remedy names the key to commit. Or the host has the key of another Node, as a copy of that host " +
-			"does.",
+			"key of its Node document. Or the host has the key of another Node, as a copy of that host does.",
 		Remedy: "Commit the key of this host as `spec.publicKey` of its Node, or correct `--node`. A copy of another host needs a " +
 			"new key first; the problem names the commands.",
 	},
 	{
 		Code: "peer-unverified", Level: Critical, Causes: []string{"node-unlisted", "node-key-differs", "mtu-black-hole"},
 		Meaning: "A live node keeps its last known pods, and its changes are ignored: its answers are lost, or have the seal of " +
-			"another key than that of its Node document. The text says which.",
+			"another key than that of its Node document.",
 		Remedy: "Run `poplin status` on both hosts. Commit the key that it names, or check that large packets arrive between them.",
 	},
 	{
 		Code: "peer-key-duplicate", Level: Critical,
-		Meaning: "Two nodes have one WireGuard key. Without Node documents, a renamed host conflicts with its former name until " +
-			"you [release that](guides/remove-node.md).",
+		Meaning: "Two nodes have one WireGuard key.",
 		Remedy: "On the host that is a copy, stop the daemon, remove `/var/lib/poplin/wireguard.key`, and start it again. If a " +
 			"host was renamed, [release its former name](guides/remove-node.md).",
 	},
@@ -142,8 +139,7 @@ var nodeProblems = []Problem{
 	},
 	{
 		Code: "node-address-conflict", Level: Critical,
-		Meaning: "Two nodes have one underlay address. Without Node documents, a renamed host conflicts with its former name until " +
-			"you [release that](guides/remove-node.md).",
+		Meaning: "Two nodes have one underlay address.",
 		Remedy: "Give one of the hosts another address, or correct `spec.addresses` of its Node or its `--underlay`. If one of " +
 			"them is gone or renamed, [release its name](guides/remove-node.md).",
 	},
@@ -239,7 +235,7 @@ var nodeProblems = []Problem{
 	{
 		Code: "subnet-former", Level: Warning,
 		Meaning: "Pods still use a subnet outside of the pod ranges.",
-		Remedy:  "Remove those pods and containers, and add them again, to give them new addresses. Until then, both ranges work.",
+		Remedy:  "Remove those pods and containers, and add them again, to give them new addresses.",
 	},
 	{
 		Code: "claim-without-node", Level: Warning, Causes: removal,

@@ -34,14 +34,13 @@ var podProblems = []Problem{
 	{
 		Code: "policy-denials", Level: Serious,
 		Meaning: "Policies have [kept denying a pod](reference/policies.md#alerts) for `spec.alerts.deniedFor`.",
-		Remedy: "Allow the connections, or stop the client. `poplin explain packet` names the rule to add, and " +
-			"`poplin status policies` lists all denials.",
+		Remedy:  "Allow the connections, or stop the client. `poplin explain packet` names the rule to add.",
 	},
 	{
 		Code: "policy-connections-kept", Level: Warning,
 		Meaning: "The node cannot delete the tracked connections of [pods that have ended](reference/security.md#network-policies), " +
 			"or those that began [without its rules](reference/services.md#when-the-rules-were-missing).",
-		Remedy: "Check that the kernel has the module `nf_conntrack_netlink`. The daemon keeps trying.",
+		Remedy: "Check that the kernel has the module `nf_conntrack_netlink`.",
 	},
 	{
 		Code: "tables-saved", Level: Warning,
@@ -63,7 +62,7 @@ var podProblems = []Problem{
 	{
 		Code: "orphan-process", Level: Warning,
 		Meaning: "A process runs in a removed pod.",
-		Remedy:  "Stop the process. The problem names its ID.",
+		Remedy:  "Stop the process.",
 	},
 	{
 		Code: "unit-waiting", Level: Warning,
@@ -73,7 +72,7 @@ var podProblems = []Problem{
 	{
 		Code: "units-unfollowed", Level: Serious,
 		Meaning: "The daemon cannot stop or start the units of a pod, or restore their `resolv.conf`.",
-		Remedy:  "Correct the cause that the problem names, such as a masked unit. The daemon keeps trying.",
+		Remedy:  "Correct the cause that the problem names, such as a masked unit.",
 	},
 	{
 		Code: "client-address-taken", Level: Warning,
@@ -101,7 +100,7 @@ var podProblems = []Problem{
 	{
 		Code: "container-label", Level: Warning,
 		Meaning: "A label of a container has no effect.",
-		Remedy:  "Correct or remove the label. The problem says what is valid.",
+		Remedy:  "Correct or remove the label.",
 	},
 	{
 		Code: "container-not-listening", Level: Warning,
@@ -111,7 +110,7 @@ var podProblems = []Problem{
 	{
 		Code: "container-dns", Level: Warning,
 		Meaning: "A container of Docker lacks [the cluster's DNS address](guides/containers.md#resolve-the-names-of-services).",
-		Remedy:  "Start it with `--dns ADDRESS`, or with `dns: ADDRESS` in compose. The problem names the address.",
+		Remedy:  "Start it with `--dns ADDRESS`, or with `dns: ADDRESS` in compose.",
 	},
 	{
 		Code: "container-labels-missing", Level: Warning,
@@ -122,7 +121,8 @@ var podProblems = []Problem{
 	{
 		Code: "container-mac-ignored", Level: Warning,
 		Meaning: "A container did not get the MAC address that it asked for.",
-		Remedy:  "Start it without a MAC address. That follows from the IP address, so a fixed IP address keeps it the same.",
+		Remedy: "Start it without a MAC address. The MAC address follows from the IP address, so a fixed IP address keeps it the " +
+			"same.",
 	},
 	{
 		Code: "containers-unreadable", Level: Warning,
@@ -131,9 +131,8 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "container-hides-service", Level: Warning,
-		Meaning: "Docker answers the name of a Service with " +
-			"[a container that has this name or alias](guides/containers.md#resolve-the-names-of-services). " +
-			"Harmless names are left out, such as those on a Project's own network.",
+		Meaning: "Docker answers the name of a Service with [a container that has this name or " +
+			"alias](guides/containers.md#resolve-the-names-of-services).",
 		Remedy: "Rename the container, or change its hostname, alias or compose service.",
 	},
 	{
@@ -167,9 +166,8 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "docker-rules-lost", Level: Critical,
-		Meaning: "The running Docker [lacks firewall rules](guides/other-firewalls.md#restore-lost-rules) that it " +
-			"has had. Deployments on this host wait.",
-		Remedy: "Run `systemctl restart docker`. That stops the containers, unless `live-restore` is on.",
+		Meaning: "The running Docker [lacks firewall rules](guides/other-firewalls.md#restore-lost-rules) that it has had.",
+		Remedy:  "Run `systemctl restart docker`. That stops the containers, unless `live-restore` is on.",
 	},
 	{
 		Code: "docker-rootless", Level: Warning,

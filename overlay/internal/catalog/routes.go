@@ -4,8 +4,7 @@ var routeProblems = []Problem{
 	{
 		Code: "proxy-down", Level: Critical,
 		Meaning: "The [proxy](guides/ingress.md) in a pod of this node has not reported for 12 seconds.",
-		Remedy: "Read the journal of the proxy's unit, and restart it. The problem names the unit. Or take the proxy's Pod off " +
-			"this node.",
+		Remedy:  "Read the journal of the proxy's unit, and restart it. Or take the proxy's Pod off this node.",
 	},
 	{
 		Code: "proxy-unreachable", Level: Serious, Shared: true,
@@ -29,7 +28,7 @@ var routeProblems = []Problem{
 		Code: "certificate-missing", Level: Serious,
 		Meaning: "A host name has no certificate and cannot get one, or its certificate has expired.",
 		Remedy: "Correct the cause that the problem names. Usually, all addresses of the name must lead to port 80 of the proxies, " +
-			"also from outside. `poplin status routes` shows the certificates.",
+			"also from outside.",
 	},
 	{
 		Code: "certificate-expiring", Level: Serious, Causes: []string{"clock-differs"},
@@ -50,13 +49,11 @@ var routeProblems = []Problem{
 	{
 		Code: "route-no-endpoints", Level: Serious, Shared: true, Causes: removal,
 		Meaning: "The Service of a route has never had an endpoint, or has no ready one for that port.",
-		Remedy: "Start the pods or containers of the Service, or correct its selector or port. `poplin explain service NAME` shows " +
-			"its endpoints.",
+		Remedy:  "Start the pods or containers of the Service, or correct its selector or port.",
 	},
 	{
 		Code: "route-unreachable", Level: Serious, Causes: removal,
-		Meaning: "A proxy [gets no whole answer](reference/proxy.md#failing-sites) from the endpoints of a route. It names the cause, " +
-			"such as a policy or a closed port.",
+		Meaning: "A proxy [gets no whole answer](reference/proxy.md#failing-sites) from the endpoints of a route.",
 		Remedy: "Check that the application runs and listens on that port, not only on localhost. If a policy denies the proxy, " +
 			"`poplin explain packet` names the rule to add.",
 	},
@@ -75,7 +72,7 @@ var routeProblems = []Problem{
 	{
 		Code: "route-only-errors", Level: Warning,
 		Meaning: "All recent requests for a route have got 5xx, but it has never worked, or only a broken URL was asked for.",
-		Remedy:  "Read the log of the application. `poplin status routes` names the endpoints.",
+		Remedy:  "Read the log of the application.",
 	},
 	{
 		Code: "route-paths-closed", Level: Serious, Shared: true,

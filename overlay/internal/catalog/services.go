@@ -3,8 +3,7 @@ package catalog
 var serviceProblems = []Problem{
 	{
 		Code: "no-endpoints", Level: Serious, Shared: true, Causes: removal,
-		Meaning: "A Service has only unready endpoints, has lost all, or keeps losing them within ten seconds. It names the routes " +
-			"that fail with it.",
+		Meaning: "A Service has only unready endpoints, has lost all, or keeps losing them within ten seconds.",
 		Remedy: "Start or repair its pods or containers, or correct its selector. `poplin explain service NAME` says why each " +
 			"endpoint is not used.",
 	},
@@ -67,8 +66,7 @@ var serviceProblems = []Problem{
 	},
 	{
 		Code: "load-balancer-site-ambiguous", Level: Warning,
-		Meaning: "Several sites have the network of a load-balancer address: " +
-			"[name its site](guides/site-networks.md#load-balancer-addresses).",
+		Meaning: "Several sites have the network of a [load-balancer address](guides/site-networks.md#load-balancer-addresses).",
 		Remedy: "Name the site in `spec.loadBalancerZones` of the Cluster, and give only the Nodes of that site the label of its " +
 			"zone.",
 	},
@@ -104,7 +102,7 @@ var serviceProblems = []Problem{
 	{
 		Code: "dns-resolved-failed", Level: Warning,
 		Meaning: "systemd-resolved does not use the cluster's server.",
-		Remedy:  "Check that D-Bus runs, and that no other program manages the link. `resolvectl status` shows its settings.",
+		Remedy:  "Check that D-Bus runs, and that no other program manages the link.",
 	},
 	{
 		Code: "dns-no-nameserver", Level: Warning,

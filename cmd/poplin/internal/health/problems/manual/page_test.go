@@ -10,6 +10,7 @@ import (
 	"text/template"
 
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 var update = flag.Bool("update", false, "rewrite docs/reference/problems.md")
@@ -38,6 +39,40 @@ type section struct {
 	Serious []record.ProblemCode
 }
 
+// group has the entries of a section that have one severity.
+type group struct {
+	Title   string
+	Entries []Entry
+}
+
+// severities has the order of the groups, with the title for each result of describeSeverity.
+var severities = []struct{ description, title string }{
+	{"critical", "Critical"},
+	{"critical, but no alert, because it sums up alerts", "Critical, but no alert"},
+	{"either critical or a warning", "Critical or a warning"},
+	{"warning, and an alert", "Warnings that are alerts"},
+	{"warning", "Warnings"},
+}
+
+// Groups splits the entries by severity. The template calls it.
+func (s section) Groups() ([]group, error) {
+	var groups []group
+	left := len(s.Entries)
+
+	for _, severity := range severities {
+		entries := lists.Filter(s.Entries, func(e Entry) bool { return e.describeSeverity() == severity.description })
+		if len(entries) > 0 {
+			groups = append(groups, group{severity.title, entries})
+			left -= len(entries)
+		}
+	}
+
+	if left > 0 {
+		return nil, fmt.Errorf("%s has a severity that severities lacks", s.Title)
+	}
+	return groups, nil
+}
+
 // titles has the order of the sections.
 var titles = []string{
 	"Documents and updates", "Removed nodes and clients", "The host", "Other nodes", "Pods and containers", "Services and DNS",
@@ -47,7 +82,7 @@ var titles = []string{
 // fromReference corrects the links of the catalog, which start in docs, for a page in docs/reference.
 var fromReference = strings.NewReplacer("](reference/", "](", "](", "](../")
 
-// formatPage returns docs/reference/problems.md. The codes of a section are in alphabetical order.
+// formatPage returns docs/reference/problems.md. The codes of a group are in alphabetical order.
 func formatPage(t *testing.T) string {
 	sections := make([]section, len(titles))
 	for _, code := range Codes() {
@@ -72,7 +107,7 @@ func formatPage(t *testing.T) string {
 		}
 	}
 
-	functions := template.FuncMap{"severity": Entry.describeSeverity, "links": formatLinks}
+	functions := template.FuncMap{"links": formatLinks}
 	page, err := template.New("page.tmpl").Funcs(functions).ParseFiles("testdata/page.tmpl")
 	must(t, err)
 
