@@ -44,12 +44,11 @@ in 'stringData' or in base64 in 'data', has the lines of 'htpasswd -B'. Other Se
 const documentsPreface = `
 # Documents
 
-This page lists the fields of each kind of document. [Concepts](../concepts/overview.md) has examples. A dot in a name means nesting,
-and '[]' an item of a list: 'spec.ports[].port' is written 'spec: {ports: [{port: 80}]}'.
-The tables omit defaults that are empty, 0 or false.
+[Concepts](../concepts/overview.md) has examples of documents. In the name of a field, a dot means nesting, and '[]' an item of a list:
+'spec.ports[].port' is written 'spec: {ports: [{port: 80}]}'. The tables omit defaults that are empty, 0 or false.
 
-Every document has 'apiVersion', 'kind' and, except for lists, 'metadata' with a 'name' and optional 'labels' and 'annotations'. Only the
-annotations in the tables are used. A Cluster, Subnet, Node or Namespace has no namespace. For the other kinds, 'metadata.namespace' is
+Every document has 'apiVersion', 'kind' and, except for lists, 'metadata' with a 'name' and optional 'labels' and 'annotations'.
+A Cluster, Subnet, Node or Namespace has no namespace, and ignores 'metadata.namespace'. For the other kinds, that field is
 'default' if it is missing. A name is unique among the documents of its kind in the namespace. Only a Namespace or a NetworkPolicy
 may be repeated, with the same labels and spec.
 
@@ -58,6 +57,8 @@ may be repeated, with the same labels and spec.
 // sharedTypes are the definitions of the schema that have a section of their own, with its title.
 var sharedTypes = map[string]string{
 	"endpointAddress": "Endpoint address",
+	"firewall":        "Firewall",
+	"ingressBackend":  "Ingress backend",
 	"labelSelector":   "Label selector",
 	"policyPeer":      "Policy peer",
 	"policyPort":      "Policy port",
@@ -65,11 +66,17 @@ var sharedTypes = map[string]string{
 	"sliceProbe":      "Slice probe",
 }
 
+// variants maps a shared type to a similar one. The section of a variant omits the rows that are the same in both.
+var variants = map[string]string{"sliceProbe": "probe"}
+
 // The preface covers a field of standardFields, unless its description says more than standardDescription.
 var (
 	standardFields      = regexp.MustCompile(`^(spec|metadata(\.(name|namespace|labels|annotations))?)$`)
 	standardDescription = regexp.MustCompile(`^(Name[a-z, ]*|Namespace of the document|Labels|The \w+|[^.]*[Aa]nnotations [^.]*)\.$`)
 )
+
+// metadataCaption matches the sentence with which most descriptions of metadata begin.
+var metadataCaption = regexp.MustCompile(`^Name and (namespace|annotations)\. `)
 
 // maxCaption is the number of words up to which the description of an object, or of a list of objects, only repeats its name.
 // The rows of its fields are enough then.
@@ -91,17 +98,22 @@ func documentReference(t *testing.T) string {
 		}
 	}
 
-	var kubernetes []*fieldReference
+	// Most kinds have the whole metadata of Kubernetes. The others are named in the text.
+	var strict []string
+	var lenient []*fieldReference
 	for _, k := range kinds {
-		if !strings.Contains(k.summary, "`apiVersion: poplin/") {
-			kubernetes = append(kubernetes, k)
+		if slices.Contains(k.harmless, "metadata.ownerReferences") {
+			lenient = append(lenient, k)
+		} else {
+			strict = append(strict, k.title)
 		}
 	}
 
 	var b strings.Builder
 	b.WriteString(generated + strings.ReplaceAll(documentsPreface, "'", "`"))
 	b.WriteString("All kinds but lists accept these fields without effect:\n\n" + groupByParent(takeCommonHarmless(kinds)))
-	b.WriteString("\nThe kinds of Kubernetes also accept:\n\n" + groupByParent(takeCommonHarmless(kubernetes)))
+	fmt.Fprintf(&b, "\nAll kinds but %s also accept:\n\n%s", enumerate(strict), groupByParent(takeCommonHarmless(lenient)))
+	fmt.Fprintf(&b, "\n%s accept `status` without effect.\n", enumerate(takeHarmless(kinds, "status")))
 
 	for _, k := range kinds {
 		k.write(&b)
@@ -110,7 +122,11 @@ func documentReference(t *testing.T) string {
 	b.WriteString(strings.ReplaceAll(secretSection, "'", "`"))
 	writeLists(&b, root.Defs, lists)
 	for _, name := range slices.Sorted(maps.Keys(sharedTypes)) {
-		newFieldReference(root.Defs, name, sharedTypes[name]).write(&b)
+		r := newFieldReference(root.Defs, name, sharedTypes[name])
+		if base := variants[name]; base != "" {
+			r.omitRowsOf(newFieldReference(root.Defs, base, sharedTypes[base]))
+		}
+		r.write(&b)
 	}
 	return b.String()
 }
@@ -125,6 +141,23 @@ func takeCommonHarmless(kinds []*fieldReference) []string {
 		k.harmless = slices.DeleteFunc(k.harmless, func(field string) bool { return slices.Contains(common, field) })
 	}
 	return common
+}
+
+// takeHarmless removes a field without effect from all kinds, and returns the titles of those that had it.
+func takeHarmless(kinds []*fieldReference, field string) (titles []string) {
+	for _, k := range kinds {
+		if i := slices.Index(k.harmless, field); i >= 0 {
+			k.harmless = slices.Delete(k.harmless, i, i+1)
+			titles = append(titles, k.title)
+		}
+	}
+	return titles
+}
+
+// enumerate joins two or more names, as in "a, b and c".
+func enumerate(names []string) string {
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
 // writeLists describes List and the typed lists, which all have the same fields.
@@ -184,6 +217,12 @@ func newFieldReference(defs map[string]fieldSchema, name, title string) *fieldRe
 	return r
 }
 
+// omitRowsOf replaces the rows that base has too with a link to base.
+func (r *fieldReference) omitRowsOf(base *fieldReference) {
+	r.supported = slices.DeleteFunc(r.supported, func(row string) bool { return slices.Contains(base.supported, row) })
+	r.summary = fmt.Sprintf("It has the fields of a [%s](#%s), with these differences:", strings.ToLower(base.title), anchorOf(base.title))
+}
+
 func (r *fieldReference) write(b *strings.Builder) {
 	fmt.Fprintf(b, "\n## %s\n", r.title)
 	if r.summary != "" {
@@ -222,6 +261,8 @@ func (r *fieldReference) addFields(path string, parent fieldSchema) {
 		s := r.resolve(parent.Properties[name])
 		field := strings.TrimPrefix(path+"."+name, ".")
 		switch {
+		case s.Class == "harmless" && field == "metadata.namespace": // the preface covers it
+			continue
 		case s.Class == "harmless":
 			r.harmless = append(r.harmless, field)
 			continue
@@ -236,7 +277,7 @@ func (r *fieldReference) addFields(path string, parent fieldSchema) {
 		}
 
 		r.addFields(field, s)
-		if s.Items != nil {
+		if s.Items != nil && !isPair(*s.Items) {
 			r.addFields(field+"[]", r.resolve(*s.Items))
 		}
 	}
@@ -244,12 +285,19 @@ func (r *fieldReference) addFields(path string, parent fieldSchema) {
 
 // hasFields reports whether s, or each of its items, has fields that get rows of their own.
 func (r *fieldReference) hasFields(s fieldSchema) bool {
-	return s.Properties != nil || s.Items != nil && r.resolve(*s.Items).Properties != nil
+	return s.Properties != nil || s.Items != nil && !isPair(*s.Items) && r.resolve(*s.Items).Properties != nil
+}
+
+// isPair reports whether s has only the fields name and value. They get no rows, because the type of their list names them.
+func isPair(s fieldSchema) bool {
+	return slices.Equal(slices.Sorted(maps.Keys(s.Properties)), []string{"name", "value"})
 }
 
 func (r *fieldReference) addRow(field string, s fieldSchema, required bool) {
 	meaning := s.Description
 	switch {
+	case field == "metadata": // the preface says that it is required, and what it has
+		meaning = metadataCaption.ReplaceAllString(meaning, "")
 	case required:
 		meaning = "Required. " + meaning
 	case s.Default != nil && !isZero(jsonValue(s.Default)) && !strings.Contains(meaning, "Default: "+fmt.Sprint(s.Default)):
@@ -266,6 +314,8 @@ func (r *fieldReference) typeName(s fieldSchema) string {
 	switch {
 	case s.Const != nil:
 		return fmt.Sprintf("`%v`", s.Const)
+	case isPair(s):
+		return "`{name, value}`"
 	case len(values) > 0:
 		return strings.Join(values, ", ")
 	case s.Items != nil:
