@@ -41,6 +41,12 @@ const minSharing = 3
 // maxRepeated is the number of words up to which the description of a flag is repeated, because a link would be as long.
 const maxRepeated = 5
 
+// listsElsewhere has the sentence that replaces a list of the help, by the first line of that list.
+var listsElsewhere = map[string]string{
+	"Each consequence has a severity:":        "[Plans](plans.md) explains the severities.",
+	"To replace the key while the nodes run:": "Its help says how to replace the key.",
+}
+
 // commandReference lists the usage, exit codes and flags of all commands.
 func commandReference() string {
 	root := newRootCommand(cmdutil.Options{})
@@ -53,13 +59,15 @@ func commandReference() string {
 		}
 	}
 
+	_, rules, _ := strings.Cut(root.Long, "\n\n") // the first paragraph introduces Poplin
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\n# Commands\n\n`poplin COMMAND --help` and `man poplin-COMMAND` explain each command, with examples.\n\n%s",
-		generated, literalBlock(root.Long))
+		generated, literalBlock(rules))
 
 	var common []string
 	for f, users := range uses {
-		if len(users) >= minSharing {
+		if f.isCommon(users) {
 			common = append(common, f.item())
 		}
 	}
@@ -90,9 +98,9 @@ func writeCommand(b *strings.Builder, c *cobra.Command, uses map[flagReference][
 	var flags string
 	for _, f := range flagsOf(c) {
 		switch first := uses[f][0]; {
-		case len(uses[f]) >= minSharing:
+		case f.isCommon(uses[f]):
 			common = append(common, "`--"+f.name+"`")
-		case first != c && len(strings.Fields(f.meaning)) > maxRepeated:
+		case first != c && !f.isShort():
 			shared[first.CommandPath()] = append(shared[first.CommandPath()], "`--"+f.name+"`")
 		default:
 			flags += f.item()
@@ -120,7 +128,11 @@ func writeCommand(b *strings.Builder, c *cobra.Command, uses map[flagReference][
 
 	// Of the long help text, only lists and exit codes are for looking up.
 	for _, paragraph := range strings.Split(c.Long, "\n\n") {
-		switch {
+		switch title, _, _ := strings.Cut(paragraph, "\n"); {
+		case c.CommandPath() == "poplin lab exec" && strings.HasPrefix(title, "The exit code"):
+			b.WriteString("\nThe exit codes are those of [exec](#poplin-exec).\n")
+		case listsElsewhere[title] != "":
+			b.WriteString("\n" + listsElsewhere[title] + "\n")
 		case strings.Contains(paragraph, "\n  "):
 			b.WriteString("\n" + literalBlock(paragraph))
 		case strings.HasPrefix(paragraph, "The exit code"):
@@ -149,6 +161,14 @@ func flagsOf(c *cobra.Command) []flagReference {
 		out = append(out, flagReference{f.Name, f.Shorthand, meaning})
 	})
 	return out
+}
+
+// isShort reports whether each command repeats the description of the flag.
+func (f flagReference) isShort() bool { return len(strings.Fields(f.meaning)) <= maxRepeated }
+
+// isCommon reports whether the flag is described among the common flags. users are the commands that have it.
+func (f flagReference) isCommon(users []*cobra.Command) bool {
+	return len(users) >= minSharing && !f.isShort()
 }
 
 // item returns the flag as an item of a list.

@@ -39,15 +39,11 @@ A command that waits for over two seconds prints the reason to standard error.
 
 Exit codes:
   0  success
-  1  plan: there are changes; allocate: there are lines to add;
-     status --check: the node is not in sync or has a critical problem;
-     status --check --strict: also if the cluster has an alert;
-     push: a harmful plan was not confirmed
+  1  see the help of plan, allocate, push and status
   2  invalid command line
-  3  invalid documents; status --check: a revision is rejected or refused;
-     sync: a revision is refused
+  3  the documents are invalid, or a revision is rejected or refused
   4  runtime error, such as a timeout or no answer from the daemon
-  7  push, status --check: a revision is held back, blocked or rolled back
+  7  a revision is held back, blocked or rolled back
 exec, lab exec and project exec return the exit code of their command.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,

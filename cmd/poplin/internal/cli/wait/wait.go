@@ -37,8 +37,10 @@ const waitHelp = `Wait until this node has reached a state:
 The exit code is 4 if that takes longer than --timeout. A revision on probation
 must also be confirmed. "wait revision" ends early, with code 4 and the reason,
 if the revision cannot arrive: it is refused, rejected or rolled back, or the
-source cannot be fetched. After two seconds, each wait prints its reason to
-standard error, and then each new one.
+source cannot be fetched.
+
+After two seconds, each wait prints its reason to standard error, and then each
+new one.
 
 After a boot, a node is ready with the revision that it has saved. "wait synced"
 makes "poplin sync" fetch, repeats failed fetches, and needs root. It ends early
