@@ -43,7 +43,6 @@ const maxRepeated = 5
 
 // listsElsewhere has the sentence that replaces a list of the help, by the first line of that list.
 var listsElsewhere = map[string]string{
-	"Each consequence has a severity:":        "[Plans](plans.md) explains the severities.",
 	"To replace the key while the nodes run:": "Its help says how to replace the key.",
 }
 
