@@ -74,7 +74,7 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "revisions-differ", Level: Warning, Causes: removal,
-		Meaning: "A live node has [run other documents](guides/rollout.md#if-nodes-run-different-revisions) for three minutes, and no " +
+		Meaning: "A live node has run other documents for three minutes, and no " +
 			"other problem says why.",
 		Remedy: "Bring the newest documents to the host that lacks them. With `poplin sync`, let all hosts follow the same " +
 			"repository, branch and path.",
