@@ -6,6 +6,7 @@
 //	shop store FILE…         appends the body of each request to the files
 //	shop front HOST          passes each request on to a store
 //	shop order NAME URL…     sends 20 orders a second, and prints the status of each
+//	shop book NAME URL…      does the same with a connection for each order
 package main
 
 import (
@@ -33,7 +34,7 @@ const (
 func main() {
 	log.SetFlags(log.Lmicroseconds)
 
-	err := errors.New("usage: shop serve VERSION | visit HOST URL… | webhook ADDRESS | store FILE… | front HOST | order NAME URL…")
+	err := errors.New("usage: shop serve VERSION | visit HOST URL… | webhook ADDRESS | store FILE… | front HOST | order|book NAME URL…")
 	switch args := os.Args[1:]; {
 	case len(args) == 2 && args[0] == "serve":
 		err = serve(args[1])
@@ -46,7 +47,9 @@ func main() {
 	case len(args) == 2 && args[0] == "front":
 		err = front(args[1])
 	case len(args) > 2 && args[0] == "order":
-		order(args[1], args[2:])
+		order(args[1], args[2:], http.DefaultTransport)
+	case len(args) > 2 && args[0] == "book":
+		order(args[1], args[2:], &http.Transport{DisableKeepAlives: true})
 	}
 	if err != nil {
 		log.Fatal(err)

@@ -49,8 +49,8 @@ func front(host string) error {
 }
 
 // order sends numbered orders to each URL in turn, and never returns. An order without an answer has the status 0.
-func order(name string, urls []string) {
-	client := &http.Client{Timeout: 10 * time.Second}
+func order(name string, urls []string, transport http.RoundTripper) {
+	client := &http.Client{Timeout: 10 * time.Second, Transport: transport}
 
 	for number := 0; ; number++ {
 		time.Sleep(orderInterval)
