@@ -84,7 +84,11 @@ func (c *routeChecker) routeClientRules(config *schema.Config) {
 // locateWarnings turns the warnings of package ingress into diagnostics.
 func (c *routeChecker) locateWarnings(warnings []ingress.Warning) schema.Diagnostics {
 	return lists.Map(warnings, func(w ingress.Warning) schema.Diagnostic {
-		return c.diagnostic(schema.Warning, cmp.Or(c.sources[w.Ingress], c.clusterDoc), w.Finding)
+		severity := schema.Warning
+		if w.IsUnsafe {
+			severity = diagnose.Unsafe
+		}
+		return c.diagnostic(severity, cmp.Or(c.sources[w.Ingress], c.clusterDoc), w.Finding)
 	})
 }
 

@@ -113,8 +113,8 @@ func TestWhichBypassesAreClosed(t *testing.T) {
 		"too many to compare": {append(tooMany, admin, www), false},
 	} {
 		config, diagnostics := newParser(t).Parse(filesOf(bypassTree(c.routes...)))
-		if config == nil || len(config.Unsafe) > 0 {
-			t.Fatalf("%s: %v", name, diagnostics)
+		if config == nil || (len(config.Unsafe) > 0) != (len(c.routes) > 500) {
+			t.Fatalf("%s: %.500v", name, diagnostics)
 		}
 
 		i := slices.IndexFunc(config.Bypasses, func(b schema.RouteBypass) bool { return b.Route.Host == "www.a.test" })

@@ -3,7 +3,8 @@
 // Read converts one document alone, with its annotations (the files annotation*.go). Resolve compares all of them with the Cluster,
 // the Services and each other: it settles conflicts, and finds backends and login servers (the files route*.go).
 //
-// Each mistake is only a warning, because one site must not hold back the changes of all others. The routes that it concerns are refused.
+// A mistake is only a warning, because one site must not hold back the changes of all others. The routes that it concerns are refused.
+// A restriction that does not hold on a served route is an error for schema.Config.Unsafe.
 // The package is pure.
 package ingress
 

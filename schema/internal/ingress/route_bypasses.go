@@ -46,7 +46,7 @@ func (c *resolver) checkBypasses(routes []*schema.Route, winners []candidate) []
 	}
 
 	if found.IsPartial {
-		c.warnOfCluster("/spec/ingress", "too many routes with different restricted paths lead to one backend, so not all were "+
+		c.flagUnsafe(nil, "/spec/ingress", "too many routes with different restricted paths lead to one backend, so not all were "+
 			"checked for ways around their restrictions, and no such way is closed; "+
 			"give those paths a common prefix")
 	}

@@ -40,14 +40,21 @@ type Result struct {
 // Warning is a finding of a rule across documents. The caller finds its line, because a Document does not keep its text.
 type Warning struct {
 	conform.Finding
-	Ingress *Document // nil: the warning is about the Cluster
+	Ingress  *Document // nil: the warning is about the Cluster
+	IsUnsafe bool      // the finding is for schema.Config.Unsafe
 }
 
 // warnings collects the findings of rules across documents.
 type warnings []Warning
 
 func (w *warnings) warn(doc *Document, at syntax.Pointer, format string, args ...any) {
-	*w = append(*w, Warning{conform.Finding{At: at, Message: fmt.Sprintf(format, args...)}, doc})
+	*w = append(*w, Warning{Finding: conform.Finding{At: at, Message: fmt.Sprintf(format, args...)}, Ingress: doc})
+}
+
+// flagUnsafe is diagnose.Findings.FlagUnsafe for a rule across documents. doc is nil for the Cluster.
+func (w *warnings) flagUnsafe(doc *Document, at syntax.Pointer, format string, args ...any) {
+	w.warn(doc, at, format, args...)
+	(*w)[len(*w)-1].IsUnsafe = true
 }
 
 func (w *warnings) warnOfCluster(at syntax.Pointer, format string, args ...any) {
