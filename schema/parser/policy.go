@@ -125,7 +125,7 @@ func (c *conversion) policyPeer(n *syntax.Node, at syntax.Pointer) schema.Policy
 			"for all namespaces, write namespaceSelector: {}")
 	}
 	if out.Namespaces != nil && out.Pods == nil && n.Key("podSelector") != nil {
-		c.Warn(at.Field("podSelector"), "podSelector has no value, so all pods of the selected namespaces match; "+
+		c.FlagUnsafe(at.Field("podSelector"), "podSelector has no value, so all pods of the selected namespaces match; "+
 			"if that is intended, write podSelector: {}")
 	}
 

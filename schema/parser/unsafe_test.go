@@ -120,6 +120,7 @@ func TestUnsafeDocuments(t *testing.T) {
 		"rule with one of all":    {lan, twoRules("", fromLAN+", ports: [{port: 80}]"), "pass this block"},
 		"block of one pod":        {"clientCIDRs: [192.0.2.0/24]", from("cidr: 10.244.1.7/32"), ""},
 		"client of other family":  {`clientCIDRs: ["2001:db8::/64"]`, from("cidr: 10.0.0.0/8"), ""},
+		"podSelector is null":     {"", policyText("p", "ingress: [{from: [{namespaceSelector: {}, podSelector: }]}]"), "podSelector: {}"},
 		"empty egress":            {"", policyText("p", "egress: []"), "does not restrict egress"},
 		"policy of an annotation": {"", "{apiVersion: v1, kind: Pod, spec: {nodeName: a}, " +
 			"metadata: {name: a, annotations: {config.linkerd.io/default-inbound-policy: deny}}}", "write a NetworkPolicy"},
