@@ -78,6 +78,18 @@ func (s *search) mayClose(b schema.RouteBypass, group shape, target string) bool
 	return slices.ContainsFunc(s.closuresOf(group), func(c *Closure) bool { return c.Has(target) })
 }
 
+// HasWeakerRestriction reports whether the route of a bypass has only source ranges, where its guard has a login or a part of those
+// ranges. Two logins, or the ranges of two networks, cannot be ranked.
+func HasWeakerRestriction(b schema.RouteBypass) bool {
+	own, guard := strictnessOf(b.Route), strictnessOf(b.Guard)
+	if own == admitsAll || own == admitsUsers || b.Guard.Refusal != "" {
+		return false
+	}
+
+	isWider := allWithin(b.Guard.Allow, b.Route.Allow) && !allWithin(b.Route.Allow, b.Guard.Allow)
+	return own < guard || (guard == admitsListed && isWider)
+}
+
 // close gives a route the closures of a group, if one of its bypasses around that group is closed.
 func (s *search) close(r *Route, group shape, found []schema.RouteBypass) {
 	if !slices.ContainsFunc(found, func(b schema.RouteBypass) bool { return b.IsClosed }) {

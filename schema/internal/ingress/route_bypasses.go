@@ -33,7 +33,7 @@ func (o *routeOptions) readOpenPaths(a annotation) {
 	o.openPaths = paths
 }
 
-// checkBypasses returns the bypasses, and sets the closed paths of routes. It warns of the bypasses that are not intended.
+// checkBypasses returns the bypasses, and sets the closed paths of routes. It reports the bypasses that are not intended.
 // routes are those of the winners.
 func (c *resolver) checkBypasses(routes []*schema.Route, winners []candidate) []schema.RouteBypass {
 	if !slices.ContainsFunc(routes, (*schema.Route).IsRestricted) {
@@ -51,8 +51,12 @@ func (c *resolver) checkBypasses(routes []*schema.Route, winners []candidate) []
 			"give those paths a common prefix")
 	}
 
-	// A warning for /a/* stands for those of the same document below it.
-	warned := map[*Document][]schema.RouteBypass{}
+	// A finding for /a/* stands for those of the same document and severity below it.
+	type reported struct {
+		doc      *Document
+		isUnsafe bool
+	}
+	warned := map[reported][]schema.RouteBypass{}
 	byLength := func(a, b schema.RouteBypass) int { return cmp.Compare(len(a.Path), len(b.Path)) }
 
 	for _, b := range slices.SortedStableFunc(slices.Values(found.Bypasses), byLength) {
@@ -63,14 +67,20 @@ func (c *resolver) checkBypasses(routes []*schema.Route, winners []candidate) []
 
 		i, _ := slices.BinarySearchFunc(routes, culprit, (*schema.Route).Compare)
 		x := winners[i]
+		key := reported{x.doc, router.HasWeakerRestriction(b)}
 		covers := func(wider schema.RouteBypass) bool {
 			return wider.Route.Document == b.Route.Document && wider.HasPath(b.Path) && (wider.IsClosed || !b.IsClosed)
 		}
-
-		if !b.IsIntended && len(warned[x.doc]) < maxBypassWarnings && !slices.ContainsFunc(warned[x.doc], covers) {
-			warned[x.doc] = append(warned[x.doc], b)
-			c.warn(x.doc, x.draft.at, "%s; %s", b, b.Remedy())
+		if b.IsIntended || len(warned[key]) == maxBypassWarnings || slices.ContainsFunc(warned[key], covers) {
+			continue
 		}
+		warned[key] = append(warned[key], b)
+
+		report := c.warn
+		if key.isUnsafe {
+			report = c.flagUnsafe
+		}
+		report(x.doc, x.draft.at, "%s; %s", b, b.Remedy())
 	}
 
 	return found.Bypasses
