@@ -106,7 +106,9 @@ func (c *checker) makeParts() {
 		contested:          map[frontend]bool{},
 	}
 	c.policies = &policyChecker{reporter: r, cluster: cluster, clusterDoc: c.cluster}
-	c.routes = &routeChecker{reporter: r, cluster: cluster, clusterDoc: c.cluster, sources: map[*ingress.Document]*document{}}
+	c.routes = &routeChecker{
+		reporter: r, cluster: cluster, clusterDoc: c.cluster, podsByLabel: c.pods.podsByLabel, sources: map[*ingress.Document]*document{},
+	}
 }
 
 // rules runs the rules across documents: those about frontends for some services, those about endpoints for services of some names.

@@ -12,11 +12,12 @@ import (
 )
 
 // routeChecker knows the Ingresses, their Secrets and the Pods of proxies. It has package ingress compute the routes, and keeps these
-// until an Ingress, its Secret or one of its backends changes.
+// until an Ingress, its Secret or one of its backends changes, or a Pod if they depend on Pods.
 type routeChecker struct {
 	*reporter
-	cluster    *schema.Cluster
-	clusterDoc *document
+	cluster     *schema.Cluster
+	clusterDoc  *document
+	podsByLabel labelIndex[*schema.Pod] // the podChecker keeps it up to date
 
 	ingresses []*document         // sorted by name; a name may be there twice
 	converted []*ingress.Document // in the same order
@@ -28,6 +29,7 @@ type routeChecker struct {
 
 	routesAreStale bool
 	backends       map[schema.Name]bool // the Services that the routes depend on
+	dependsOnPods  bool                 // the routes have needed hasPod
 	routeWarnings  schema.Diagnostics
 }
 
@@ -47,7 +49,13 @@ func (c *routeChecker) apply(d *changes) {
 	c.proxies = d.pods.filter((*document).isProxy).apply(c.proxies, compareDocuments)
 
 	isBackend := func(doc *document) bool { return c.backends[doc.meta.Name] }
-	c.routesAreStale = d.ingresses.any() || d.services.filter(isBackend).any()
+	c.routesAreStale = d.ingresses.any() || d.services.filter(isBackend).any() || (c.dependsOnPods && d.pods.any())
+}
+
+// hasPod is the ingress.PodFinder of the tree.
+func (c *routeChecker) hasPod(namespace string, selector map[string]string) bool {
+	c.dependsOnPods = true
+	return slices.ContainsFunc(c.podsByLabel.candidates(namespace, selector), func(p *schema.Pod) bool { return selectsPod(selector, p) })
 }
 
 // compareIngresses also tells apart the items of a list that are aliases of one document.
@@ -59,10 +67,12 @@ func compareIngresses(a, b *document) int {
 // silent has the patterns of ignoreKinds.
 func (c *routeChecker) routeRules(config *schema.Config, services []*document, silent map[string]bool) {
 	if c.routesAreStale {
+		c.dependsOnPods = false
 		result := ingress.Resolve(ingress.Tree{
 			Cluster:             c.cluster,
 			Ingresses:           c.converted,
 			Services:            backendsAmong(services),
+			HasPod:              c.hasPod,
 			UnusableSecrets:     c.unusableSecrets,
 			IgnoresOtherClasses: silent[ingress.Kind] || silent[foreignName(ingress.APIVersion, ingress.Kind)],
 		})

@@ -131,3 +131,19 @@ func TestWhichBypassesAreClosed(t *testing.T) {
 		}
 	}
 }
+
+// Each step is the next tree of one parser, in which only the Pod changes.
+func TestPodOfTwoServicesClosesPathsOfBoth(t *testing.T) {
+	tree := bypassTree("a.test Prefix /admin app "+password, "www.a.test Prefix / tier")
+	tree["tier.yaml"] = "{apiVersion: v1, kind: Service, metadata: {name: tier}, spec: {selector: {tier: web}, ports: [{port: 80}]}}"
+	p := newParser(t)
+
+	for _, labels := range []string{"tier: web", "tier: web, a: b", "a: b"} {
+		tree["pod.yaml"] = "{apiVersion: v1, kind: Pod, metadata: {name: both, labels: {" + labels + "}}, spec: {nodeName: a}}"
+
+		config, diagnostics := p.Parse(filesOf(tree))
+		if config == nil || (len(config.Routes[1].Closed) > 0) != strings.Contains(labels, ",") {
+			t.Errorf("%s: %v", labels, diagnostics)
+		}
+	}
+}

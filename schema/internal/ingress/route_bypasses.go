@@ -3,6 +3,7 @@ package ingress
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -40,7 +41,7 @@ func (c *resolver) checkBypasses(routes []*schema.Route, winners []candidate) []
 		return nil
 	}
 
-	found := router.Bypasses(routes, twins(routes, c.backends.services))
+	found := router.Bypasses(routes, twins(routes, c.backends.services, c.hasPod))
 	for route, closed := range found.Closed {
 		route.Closed = closed
 	}
@@ -87,7 +88,7 @@ func (c *resolver) checkBypasses(routes []*schema.Route, winners []candidate) []
 }
 
 // twins returns, for the application of each route, the other ones that lead to the same port of the same pods or server.
-func twins(routes []*schema.Route, services Services) map[string][]string {
+func twins(routes []*schema.Route, services Services, hasPod PodFinder) map[string][]string {
 	type listener struct {
 		namespace, externalName string
 		port                    schema.PortRef
@@ -127,7 +128,7 @@ func twins(routes []*schema.Route, services Services) map[string][]string {
 			}
 
 			for _, b := range group {
-				if a != b && (key.externalName != "" || sharePods(a.service, b.service)) {
+				if a != b && (key.externalName != "" || sharePods(a.service, b.service, hasPod)) {
 					twins[b.name] = append(twins[b.name], a.name)
 					if !isRestricted[b.name] {
 						twins[a.name] = append(twins[a.name], b.name)
@@ -139,16 +140,25 @@ func twins(routes []*schema.Route, services Services) map[string][]string {
 	return twins
 }
 
-// sharePods reports whether one of two Services of a namespace selects all the pods of the other.
-func sharePods(a, b *schema.Service) bool {
+// PodFinder reports whether a Pod document of a namespace has all the labels of a selector.
+type PodFinder func(namespace string, selector map[string]string) bool
+
+// sharePods reports whether one of two Services of a namespace selects all the pods of the other, or both select one Pod document.
+func sharePods(a, b *schema.Service, hasPod PodFinder) bool {
 	if len(a.Selector) > len(b.Selector) {
 		a, b = b, a
 	}
+	if len(a.Selector) == 0 {
+		return a == b
+	}
 
 	for label, value := range a.Selector {
-		if other, found := b.Selector[label]; !found || other != value {
+		if other, found := b.Selector[label]; found && other != value {
 			return false
 		}
 	}
-	return a == b || len(a.Selector) > 0
+
+	both := maps.Clone(a.Selector)
+	maps.Copy(both, b.Selector)
+	return len(both) == len(b.Selector) || hasPod(a.Meta.Namespace, both)
 }

@@ -15,6 +15,7 @@ type Tree struct {
 	Cluster   *schema.Cluster
 	Ingresses []*Document // sorted by name; a name may be there twice
 	Services  Services
+	HasPod    PodFinder
 	// UnusableSecrets has the reason for each of NamedSecrets that is in the tree, but gives no users.
 	UnusableSecrets map[schema.Name]string
 	// IgnoresOtherClasses turns off the warnings about Ingresses whose class the Cluster lacks.
@@ -66,6 +67,7 @@ type resolver struct {
 	warnings
 	settings        *schema.IngressSettings
 	backends        *backendFinder
+	hasPod          PodFinder
 	unusableSecrets map[schema.Name]string
 }
 
@@ -74,6 +76,7 @@ func Resolve(tree Tree) Result {
 	c := &resolver{
 		settings:        &tree.Cluster.Ingress,
 		backends:        &backendFinder{services: tree.Services, domain: tree.Cluster.DNS.Domain, needed: map[schema.Name]bool{}},
+		hasPod:          tree.HasPod,
 		unusableSecrets: tree.UnusableSecrets,
 	}
 	out := Result{Ingresses: firstOfEachName(tree.Ingresses)}
