@@ -92,7 +92,7 @@ func (b RouteBypass) Remedy() string {
 
 	intent := b.Route.HowToOpen(fixed)
 	if b.IsNearMiss {
-		return fmt.Sprintf("many applications ignore a final slash, so write pathType: Prefix in Ingress %s; %s", b.Guard.Document, intent)
+		return fmt.Sprintf("Exact covers only one path, so write pathType: Prefix in Ingress %s; %s", b.Guard.Document, intent)
 	}
 	return "give that path the same restriction on both routes; " + intent
 }

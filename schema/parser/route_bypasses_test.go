@@ -90,11 +90,12 @@ func TestBypasses(t *testing.T) {
 			"/admin/* the password"},
 		"a private network skips the login": {[]string{whole, www + " web.poplin/open-paths: /, " + privateRange}, ""},
 
-		"a string prefix":         {[]string{site, "a.test ImplementationSpecific /wp-login app " + password}, "/wp-login* the password"},
-		"a prefix with its slash": {[]string{site, "a.test ImplementationSpecific /wp-admin/ app " + password}, ""},
-		"a prefix as a pattern":   {[]string{site, "a.test ImplementationSpecific /wp-login app " + password + ", " + regex}, ""},
-		"a prefix of its own app": {[]string{site, "a.test ImplementationSpecific /wp-login other " + password}, ""},
-		"an exact path":           {[]string{site, "a.test Exact /metrics app " + privateRange}, "/metrics/ the source ranges"},
+		"a string prefix":             {[]string{site, "a.test ImplementationSpecific /wp-login app " + password}, "/wp-login* the password"},
+		"a prefix with its slash":     {[]string{site, "a.test ImplementationSpecific /wp-admin/ app " + password}, ""},
+		"a prefix as a pattern":       {[]string{site, "a.test ImplementationSpecific /wp-login app " + password + ", " + regex}, ""},
+		"a prefix of its own app":     {[]string{site, "a.test ImplementationSpecific /wp-login other " + password}, ""},
+		"an exact path":               {[]string{site, "a.test Exact /metrics app " + privateRange}, "/metrics/* the source ranges"},
+		"a route below an exact path": {[]string{"a.test Exact /docs app " + password, "a.test Prefix /docs/public app"}, ""},
 	} {
 		config, diagnostics := newParser(t).Parse(filesOf(bypassTree(c.routes...)))
 		if config == nil {

@@ -82,8 +82,11 @@ func (r *Route) literalPaths(equal func(a, b string) bool) pathSet {
 	if exact := r.listed.Path; r.listed.Match == schema.MatchExact {
 		return pathSet{exact, []string{exact}, func(path string) bool { return equal(path, exact) }}
 	}
+	return subtreeOf(r.prefix(), equal)
+}
 
-	prefix := r.prefix()
+// subtreeOf returns a path without a final slash, and the paths below it.
+func subtreeOf(prefix string, equal func(a, b string) bool) pathSet {
 	return pathSet{prefix, []string{prefix + "/" + anything}, func(path string) bool {
 		n := len(prefix)
 		return len(path) >= n && equal(path[:n], prefix) && (len(path) == n || path[n] == '/')

@@ -19,12 +19,9 @@ func (r *Route) nearMisses() *Route {
 	case r.rewrite != nil || path == "/":
 		return nil
 	case r.listed.Match == schema.MatchExact:
-		other := r.prefix()
-		if other == path {
-			other += "/"
-		}
-		missed.examples = []string{other}
-		missed.test = func(p string) bool { return strings.EqualFold(p, other) }
+		subtree := subtreeOf(r.prefix(), strings.EqualFold)
+		missed.examples = subtree.examples
+		missed.test = func(p string) bool { return subtree.has(p) && !r.image.has(p) }
 	case r.listed.IsLoosePrefix:
 		missed.examples = []string{path + anything}
 		missed.test = func(p string) bool {

@@ -58,8 +58,8 @@ func TestOtherRoutesDoNotServeAProtectedPath(t *testing.T) {
 		"ranges as a way in":  {[]rule{toApp("a", "/", withRange, openPaths+"/"), www}, map[string]string{"www/": "www/"}},
 		"with its own ranges": {[]rule{whole, toApp("lan", "/", "allowlist-source-range: 127.0.0.1")}, map[string]string{"lan/": "lan/"}},
 
-		"the slash after an exact path": {[]rule{toApp("a", "/"), toApp("a", "/metrics", withLogin, "pathType: Exact")},
-			map[string]string{"a/metrics/": "403", "a/metrics/a": "a/metrics/a"}},
+		"below an exact path": {[]rule{toApp("a", "/"), toApp("a", "/metrics", withLogin, "pathType: Exact")},
+			map[string]string{"a/metrics/": "403", "a/metrics/a": "403", "a/metricsa": "a/metricsa"}},
 		"the rest of a segment": {
 			[]rule{toApp("a", "/"), toApp("a", "/wp-login-help"), toApp("a", "/wp-login", withLogin, "pathType: ImplementationSpecific")},
 			map[string]string{"a/wp-login.php": "403", "a/WP-Login.php": "403", "a/wp-login-help": "a/wp-login-help"}},
@@ -102,7 +102,7 @@ func TestLoginIsPassedOnlyWhereDocumentsSaySo(t *testing.T) {
 	}
 	guards := rapid.SampledFrom([]guard{
 		{toApp("", "/admin", withLogin), `^/admin(/|$)`},
-		{toApp("", "/admin", withLogin, "pathType: Exact"), `^/admin/?$`},
+		{toApp("", "/admin", withLogin, "pathType: Exact"), `^/admin(/|$)`},
 		{toApp("", "/admin", withLogin, "pathType: ImplementationSpecific"), `^/admin`},
 		{toApp("", "/admin/", withLogin, "pathType: ImplementationSpecific"), `^/admin/`},
 		{toApp("", "/(admin|root)(/|$)", withLogin, "use-regex: true"), `^/(admin|root)(/|$)`},
