@@ -1,6 +1,9 @@
 package parser_test
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestWeakerRestrictionIsAnError(t *testing.T) {
 	const (
@@ -21,5 +24,24 @@ func TestWeakerRestrictionIsAnError(t *testing.T) {
 		"another login":          {password, nginx + "auth-url: http://other/", ""},
 	} {
 		t.Run(name, func(t *testing.T) { wantUnsafe(t, bypassTree(admin+c.guard, www+c.route), c.want) })
+	}
+}
+
+func TestMisspeltHostInTLSIsAnError(t *testing.T) {
+	const typo, plain = "tls: [{hosts: [aa.test]}],", nginx + `ssl-redirect: "false"`
+	withSecure := func(host, names string) string {
+		return strings.Replace(site{host: host, spec: "tls: [{hosts: [" + names + "]}],"}.String(), "rules: [", "rules: [{host: b.example}, ", 1)
+	}
+
+	for name, c := range map[string]struct{ documents, want string }{
+		"a typo":            {site{spec: typo}.String(), plain},
+		"on purpose":        {site{spec: typo, annotations: plain}.String(), ""},
+		"another's tls":     {site{spec: typo}.String() + site{name: "z", path: "/z", spec: "tls: [{}],"}.String(), ""},
+		"one of two hosts":  {withSecure("shop.example", "b.example, shpo.example"), plain},
+		"a name in the LAN": {withSecure("lan.b.example", "b.example, www.b.example"), ""},
+	} {
+		tree := routedTree()
+		tree["site.yaml"] = c.documents
+		t.Run(name, func(t *testing.T) { wantUnsafe(t, tree, c.want) })
 	}
 }

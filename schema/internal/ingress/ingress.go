@@ -43,6 +43,7 @@ type Document struct {
 
 	routes       []routeDraft
 	certificates map[string]certificateDraft // by name
+	unusedNames  []string                    // the certificates that no rule uses, if a rule has none
 
 	// diagnostics are reported only if the class is served.
 	diagnostics schema.Diagnostics

@@ -5,8 +5,12 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/diagnose"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
 	"github.com/poplin-net/poplin/schema/router"
 )
+
+const plainRemedy = `list its host in spec.tls, or allow plain HTTP with the annotation ` + nginxPrefix + `ssl-redirect: "false"`
 
 // expectsHTTPS reports whether an annotation makes sense only for a site with a certificate.
 func (a annotation) expectsHTTPS() bool {
@@ -29,8 +33,7 @@ func (c *resolver) checkPlainLogin(x candidate, secured map[classHost]bool) {
 		return
 	}
 
-	const remedy = `list its host in spec.tls, or allow plain HTTP with the annotation ` + nginxPrefix + `ssl-redirect: "false"`
-	route.Precaution = "it would ask for its login over plain HTTP; " + remedy
+	route.Precaution = "it would ask for its login over plain HTTP; " + plainRemedy
 
 	_, parent, _ := strings.Cut(route.Host, ".")
 	hasProxyInFront := len(c.settings.Class(route.Class).TrustedProxies) > 0
@@ -41,6 +44,27 @@ func (c *resolver) checkPlainLogin(x candidate, secured map[classHost]bool) {
 
 	route.Refusal = route.Precaution
 	c.warn(x.doc, x.draft.at, "%s%s", notServed(x.draft.at), route.Refusal)
+}
+
+// checkMisspelling reports whether a route has only plain HTTP because tls seems to misspell its host, and flags that as unsafe.
+func (c *resolver) checkMisspelling(x candidate) bool {
+	route, doc := x.route, x.doc
+	isPlain := !route.TLS && !route.Redirect && route.Refusal == "" && !doc.options.noRedirect
+	hasProxyInFront := len(c.settings.Class(route.Class).TrustedProxies) > 0
+	if !isPlain || hasProxyInFront || len(doc.unusedNames) == 0 || doc.coversPartOf(route.Host) {
+		return false
+	}
+
+	// Beside a certificate that is in use, a host such as shop.lan may be meant to have none.
+	const maxCompared, maxEdits = 10, 2
+	isTypo := func(name string) bool { return suggest.EditDistance(name, diagnose.Abbreviate(route.Host)) <= maxEdits }
+	compared := doc.unusedNames[:min(len(doc.unusedNames), maxCompared)]
+	if len(doc.unusedNames) < len(doc.certificates) && !slices.ContainsFunc(compared, isTypo) {
+		return false
+	}
+
+	c.flagUnsafe(doc, x.draft.at, "%s has only plain HTTP, although its Ingress has tls; %s", route.URL(), plainRemedy)
+	return true
 }
 
 // coversPartOf reports whether tls has one of the names that a rule with a wildcard, or without a host, gets.

@@ -79,7 +79,7 @@ func (c *resolver) candidates(served []*Document, certificates []schema.RouteCer
 		}
 
 		refusal := diagnose.Abbreviate(cmp.Or(duplicate, c.checkPassword(doc)))
-		hasWarned := false
+		hasWarned, isMisspelt := false, false
 		for i := range doc.routes {
 			draft := &doc.routes[i]
 			route := draft.Route
@@ -104,7 +104,8 @@ func (c *resolver) candidates(served []*Document, certificates []schema.RouteCer
 			c.checkLabelledClass(x)
 			c.checkPlainLogin(x, secured)
 
-			hasWarned = hasWarned || c.checkScheme(x, secured)
+			isMisspelt = isMisspelt || c.checkMisspelling(x)
+			hasWarned = hasWarned || isMisspelt || c.checkScheme(x, secured)
 			out = append(out, x)
 		}
 	}

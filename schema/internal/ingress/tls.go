@@ -67,12 +67,11 @@ func (c *conversion) checkSpelling(hosts map[string]bool, d *Document) {
 		used[host], used["*."+parent] = true, true
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(d.certificates)) {
-		if !used[name] {
-			c.Warn(d.certificates[name].at, "no rule has the host %s, and tls lacks %s, which gets no HTTPS; correct one of them",
-				name, plain[0])
-			return
-		}
+	d.unusedNames = slices.DeleteFunc(slices.Sorted(maps.Keys(d.certificates)), func(name string) bool { return used[name] })
+	if len(d.unusedNames) > 0 {
+		name := d.unusedNames[0]
+		c.Warn(d.certificates[name].at, "no rule has the host %s, and tls lacks %s, which gets no HTTPS; correct one of them",
+			name, plain[0])
 	}
 }
 
