@@ -140,7 +140,7 @@ func (c *conversion) policyPeer(n *syntax.Node, at syntax.Pointer) schema.Policy
 }
 
 func (c *conversion) ipBlock(n *syntax.Node, at syntax.Pointer) *schema.IPBlock {
-	out := &schema.IPBlock{CIDR: c.MaskedPrefix(n.String("cidr"), at.Field("cidr"))}
+	out := &schema.IPBlock{CIDR: c.AdmittedPrefix(n.String("cidr"), at.Field("cidr"))}
 
 	for i, text := range n.Texts("except") {
 		at := at.Field("except").Item(i)

@@ -26,7 +26,7 @@ func (c *conversion) sourceRanges(spec *syntax.Node, out *serviceDraft) {
 	var ranges []netip.Prefix
 	out.sourceRangesAt = "/spec/loadBalancerSourceRanges"
 	for i, text := range spec.Texts("loadBalancerSourceRanges") {
-		ranges = append(ranges, c.MaskedPrefix(strings.TrimSpace(text), out.sourceRangesAt.Item(i)))
+		ranges = append(ranges, c.AdmittedPrefix(strings.TrimSpace(text), out.sourceRangesAt.Item(i)))
 	}
 
 	switch annotation := strings.TrimSpace(c.root.Get("metadata").Get("annotations").String(sourceRangesKey)); {
@@ -104,7 +104,7 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 		switch text = strings.TrimSpace(text); {
 		case text == "":
 		case formats.IsBlock(text):
-			ranges = append(ranges, c.MaskedPrefix(text, sourceRangesAnnotation))
+			ranges = append(ranges, c.AdmittedPrefix(text, sourceRangesAnnotation))
 		case formats.IsIP(text):
 			a := netip.MustParseAddr(text)
 			ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))

@@ -198,3 +198,20 @@ func TestRejectedTreeHasOnlyReasonsToRejectIt(t *testing.T) {
 		}
 	}
 }
+
+func TestHostBitsInRangeThatAdmits(t *testing.T) {
+	const remedy = "write 203.0.113.0/24 for that, or 203.0.113.7/32"
+	block := func(fields string) string { return policyText("p", "ingress: [{from: [{ipBlock: {"+fields+"}}]}]") }
+
+	for name, c := range map[string]struct{ document, want string }{
+		"ipBlock":   {block("cidr: 203.0.113.7/24"), remedy},
+		"Service":   {strings.Replace(serviceWith("", loadBalancer+"loadBalancerSourceRanges: [203.0.113.7/24]"), "web", "lb", 1), remedy},
+		"Ingress":   {site{annotations: "poplin/source-ranges: 203.0.113.7/24"}.String(), remedy},
+		"except":    {block("cidr: 0.0.0.0/0, except: [203.0.113.7/24]"), ""},
+		"deny list": {site{annotations: nginx + "denylist-source-range: 203.0.113.7/24"}.String(), ""},
+	} {
+		tree := routedTree()
+		tree["other.yaml"] = c.document
+		t.Run(name, func(t *testing.T) { wantUnsafe(t, tree, c.want) })
+	}
+}

@@ -51,6 +51,17 @@ func (f *Findings) MaskedPrefix(text string, at syntax.Pointer) netip.Prefix {
 	return p.Masked()
 }
 
+// AdmittedPrefix is MaskedPrefix for a range that admits. Its host bits are unsafe, because the author may mean one address.
+func (f *Findings) AdmittedPrefix(text string, at syntax.Pointer) netip.Prefix {
+	p := netip.MustParsePrefix(text)
+	if p != p.Masked() {
+		f.FlagUnsafe(at, "%s has host bits, and admits the whole range; write %s for that, or %s/%d for one address",
+			text, p.Masked(), p.Addr(), p.Addr().BitLen())
+	}
+
+	return p.Masked()
+}
+
 // Location is the place of a finding, and how messages name it.
 type Location struct {
 	syntax.Position

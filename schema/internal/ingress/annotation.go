@@ -196,13 +196,13 @@ func (r *optionReader) useAnnotation(a annotation) bool {
 	case userHeaderAnnotation:
 		r.readUserHeader(a)
 	case ownRangesAnnotation, "*/whitelist-source-range", "*/allowlist-source-range", "*/whitelist", "*/allow-list":
-		ranges := r.clientRanges(a)
+		ranges := r.clientRanges(a, r.AdmittedPrefix)
 		if r.out.allow != nil && ranges != nil && !slices.Equal(r.out.allow, ranges) {
 			r.lack(a, "differs from another list of allowed clients; keep one of them")
 		}
 		r.out.allow = ranges
 	case "*/denylist-source-range", "*/blacklist", "*/deny-list":
-		r.out.deny = append(r.out.deny, r.clientRanges(a)...)
+		r.out.deny = append(r.out.deny, r.clientRanges(a, r.MaskedPrefix)...)
 	case "*/proxy-body-size", "*/client-max-body-size":
 		r.out.maxBody = r.bodySize(a)
 	case "*/proxy-connect-timeout":
@@ -263,7 +263,7 @@ func (r *optionReader) lack(a annotation, reason string) {
 }
 
 // clientRanges reads a list of ranges and addresses. The result is nil if one of them is invalid.
-func (r *optionReader) clientRanges(a annotation) []netip.Prefix {
+func (r *optionReader) clientRanges(a annotation, parse func(string, syntax.Pointer) netip.Prefix) []netip.Prefix {
 	const form = "write ranges such as 192.0.2.0/24, separated by commas"
 
 	var ranges []netip.Prefix
@@ -274,7 +274,7 @@ func (r *optionReader) clientRanges(a annotation) []netip.Prefix {
 			r.lack(a, fmt.Sprintf("has more than %d ranges; combine them", maxSourceRanges))
 			return nil
 		case formats.IsBlock(text):
-			ranges = append(ranges, r.MaskedPrefix(text, a.at()))
+			ranges = append(ranges, parse(text, a.at()))
 		case formats.IsIP(text):
 			address := netip.MustParseAddr(text)
 			ranges = append(ranges, netip.PrefixFrom(address, address.BitLen()))

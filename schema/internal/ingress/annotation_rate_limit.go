@@ -44,7 +44,7 @@ func (r *optionReader) readRateLimit() {
 			continue
 		}
 
-		ranges := r.clientRanges(a)
+		ranges := r.clientRanges(a, r.MaskedPrefix)
 		if limit.Exempt != nil && ranges != nil && !slices.Equal(limit.Exempt, ranges) {
 			r.lack(a, "differs from limit-allowlist; keep one of them")
 		}

@@ -92,6 +92,9 @@ func Read(n *syntax.Node, meta schema.Meta, violations []conform.Finding) *Docum
 	for _, x := range slices.Concat(c.Warnings, unquoted, doc.options.ignored) {
 		warn(x, x.Message)
 	}
+	for _, x := range c.Unsafe {
+		list = append(list, diagnose.New(diagnose.Unsafe, meta.Place.File, diagnose.Locate(n, doc.object(), x), x.Message))
+	}
 	doc.diagnostics = diagnose.Limit(list)
 
 	return doc

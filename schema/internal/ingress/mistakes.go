@@ -146,7 +146,7 @@ func (c *conversion) hasStrayRestriction(n *syntax.Node) bool {
 // mistakes returns schema.Ingress.Mistakes.
 func (c *conversion) mistakes() []string {
 	var out []string
-	for _, x := range slices.Concat(c.Errors, c.Warnings) {
+	for _, x := range slices.Concat(c.Errors, c.Warnings, c.Unsafe) {
 		out = append(out, diagnose.Abbreviate(x.Message))
 	}
 	return out

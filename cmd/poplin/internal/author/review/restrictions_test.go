@@ -146,7 +146,7 @@ func TestNoTypoOpensAPathUnnoticed(t *testing.T) {
 				// A bypass may be deliberate.
 				p := c.Plan()
 				isMistake := func(note string) bool { return !strings.Contains(note, " of default/app:80 without the ") }
-				if !isHarmful(p) || (p.HeldBack != "") != slices.ContainsFunc(c.notes, isMistake) {
+				if !isHarmful(p) || (p.HeldBack != "") != (len(p.Errors) > 0 || slices.ContainsFunc(c.notes, isMistake)) {
 					t.Errorf("opens %s; harmful: %t, held back: %q, new warnings: %q\n%s",
 						opened[0], isHarmful(p), p.HeldBack, c.notes, after)
 				}
