@@ -71,6 +71,21 @@ func (t *Table[T]) Guards(own *Route, host, path string) func(target string) []T
 	}
 }
 
+// ProtectedPaths returns examples of the paths of a route's application that other routes restrict. closures are those of the route.
+func (t *Table[T]) ProtectedPaths(own *Route, closures []*Closure) (paths []string) {
+	if a := t.applications[own.listed.Application]; a != nil {
+		for _, guard := range a.partial {
+			paths = append(paths, guard.image.examples...)
+		}
+	}
+	for _, c := range closures {
+		paths = append(paths, c.guarded.examples...)
+	}
+
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
 // anyAt reports whether one of the routes that can get requests for a host matches.
 func anyAt[T any](byHost map[string][]*entry[T], host string, matches func(*entry[T]) bool) bool {
 	hosts := Hosts(host)

@@ -22,7 +22,8 @@ func (x *exchange) passesRewrite() bool {
 		}
 	}
 
-	if x.isDetour(x.path.decoded, x.forwarded) || x.writesAroundRestriction() {
+	reachesBelow := actsOnSubtree(x.request) && x.containsRestriction(x.path.decoded, x.forwarded)
+	if reachesBelow || x.isDetour(x.path.decoded, x.forwarded) || x.writesAroundRestriction() {
 		x.answer(http.StatusForbidden)
 		return false
 	}

@@ -52,7 +52,40 @@ func (x *exchange) writesAroundRestriction() bool {
 		}
 
 		// A server that knows its public URL applies the rewrite to the path itself.
-		return x.isDetour(path.decoded, path.sent) || x.isDetour(path.decoded, x.endpointPath(path))
+		return slices.ContainsFunc([]string{path.sent, x.endpointPath(path)}, func(forwarded string) bool {
+			return x.isDetour(path.decoded, forwarded) || x.containsRestriction(path.decoded, forwarded)
+		})
+	})
+}
+
+// actsOnSubtree reports whether a WebDAV server applies a request to all that is below its path. Depth is infinity by default.
+func actsOnSubtree(r *http.Request) bool {
+	switch strings.ToUpper(r.Method) {
+	case "DELETE", "MOVE", "COPY":
+		return true
+	case "PROPFIND":
+		return !slices.Contains([]string{"0", "1", "1,noroot"}, strings.Join(r.Header["Depth"], ","))
+	}
+	return false
+}
+
+// containsRestriction is isDetour for the paths below an escaped path.
+func (x *exchange) containsRestriction(requested, forwarded string) bool {
+	protected := x.state.routes.table.ProtectedPaths(x.route.paths, x.route.closures)
+	if len(protected) == 0 {
+		return false
+	}
+
+	var folders []string
+	hasTooManyReadings := anyReading(forwarded, ofAnyPath, func(target string) bool {
+		folders = append(folders, strings.ToLower(strings.TrimRight(target, "/"))+"/")
+		return false
+	})
+
+	return hasTooManyReadings || slices.ContainsFunc(protected, func(path string) bool {
+		lower := strings.ToLower(path)
+		isBelow := slices.ContainsFunc(folders, func(folder string) bool { return strings.HasPrefix(lower, folder) })
+		return isBelow && x.isDetour(requested, (&url.URL{Path: path}).EscapedPath())
 	})
 }
 

@@ -104,3 +104,25 @@ func TestMoveWritesToNoRestrictedPath(t *testing.T) {
 		}
 	}
 }
+
+func TestMethodsOnFolderReachNoRestrictedPath(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, parsedTable(t, usualServices(t), toApp("a", "/"), toApp("a", "/share/private", withLogin), toApp("www", "/"),
+		toApp("open", "/", openPaths+"/"), toApp("x", "/dav/(.*)", "rewrite-target: /$1")))
+
+	for _, c := range []struct {
+		request, host, header string
+		want                  int
+	}{
+		{"DELETE /share", "a", "Depth: 0", 403}, {"DELETE /SHARE/", "a", "Depth: infinity", 403}, {"DELETE /", "a", "A: b", 403},
+		{"DELETE /share", "www", "A: b", 403}, {"DELETE /dav/share", "x", "A: b", 403},
+		{"MOVE /share", "a", "Destination: /new", 403}, {"COPY /share", "a", "Destination: /new", 403},
+		{"MOVE /old", "a", "Destination: /share", 403},
+		{"PROPFIND /share", "a", "Depth: infinity", 403}, {"PROPFIND /share", "a", "A: b", 403},
+
+		{"PROPFIND /share", "a", "Depth: 1", 200}, {"GET /share", "a", "A: b", 200}, {"MOVE /share/x", "a", "Destination: /share/y", 200},
+		{"DELETE /share/file", "a", "A: b", 200}, {"DELETE /sha", "a", "A: b", 200}, {"DELETE /share", "open", "A: b", 200},
+	} {
+		equal(t, fmt.Sprint(c), p.ask(c.request, c.host, c.header).StatusCode, c.want)
+	}
+}
