@@ -195,6 +195,7 @@ func (c *checker) unsafeRules() {
 	c.policies.hostNetworkPolicyRule(c.config.Pods)
 	c.policies.hiddenClientRule(c.nodes.nodes)
 	c.files.kustomizationRule()
+	c.services.ownPortEndpointRule(c.nodes.nodes)
 	c.services.sourceRangesRule(c.cluster, c.config.Services)
 }
 

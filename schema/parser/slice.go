@@ -232,3 +232,33 @@ func (doc *document) serviceField() syntax.Pointer {
 	}
 	return "/metadata/name"
 }
+
+// ownPortEndpointRule finds endpoints at the gossip or tunnel port of a Node. These ports trust the addresses of nodes, which a
+// Service gives to its clients. WireGuard trusts no address.
+func (c *serviceChecker) ownPortEndpointRule(nodes roster) {
+	overlay := c.cluster.Overlay
+	isOwn := func(p schema.SlicePort) bool {
+		isTunnel := p.Protocol == schema.UDP && p.Port == overlay.Port && p.Port != overlay.WireGuardPort()
+		return isTunnel || (p.Protocol != schema.SCTP && p.Port == c.cluster.Gossip.Port)
+	}
+	isNode := func(e schema.SliceEndpoint) bool {
+		return slices.ContainsFunc(nodes, func(doc *document) bool {
+			return slices.Contains(doc.node.Addresses, e.Address) || doc.node.Advertise.Addr() == e.Address
+		})
+	}
+
+	for _, doc := range c.slices {
+		for _, s := range doc.slices {
+			port := slices.IndexFunc(s.Ports, isOwn)
+			if port < 0 {
+				continue
+			}
+
+			if i := slices.IndexFunc(s.Endpoints, isNode); i >= 0 {
+				c.flagUnsafe(doc, "/metadata/name", "the endpoint %s leads clients to the gossip or tunnel port of a Node, which only nodes "+
+					"may use; remove it, or move Poplin's port with spec.gossip.port or spec.overlay.port of the Cluster",
+					netip.AddrPortFrom(s.Endpoints[i].Address, s.Ports[port].Port))
+			}
+		}
+	}
+}

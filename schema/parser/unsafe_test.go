@@ -215,3 +215,25 @@ func TestHostBitsInRangeThatAdmits(t *testing.T) {
 		t.Run(name, func(t *testing.T) { wantUnsafe(t, tree, c.want) })
 	}
 }
+
+func TestEndpointAtOwnPortOfNode(t *testing.T) {
+	slice := func(address, port string) string {
+		return strings.Replace(sliceWith("", "{addresses: ["+address+"]}"), "port: 80", port, 1)
+	}
+	const endpoints = "--- {apiVersion: v1, kind: Endpoints, metadata: {name: web}, " +
+		"subsets: [{addresses: [{ip: 10.0.0.1}], ports: [{port: 8286}]}]}"
+
+	for name, c := range map[string]struct{ backend, document, want string }{
+		"gossip":        {"vxlan", slice("10.0.0.1", "port: 8286"), "10.0.0.1:8286"},
+		"tunnel":        {"vxlan", slice("10.0.0.1", "port: 4789, protocol: UDP"), "10.0.0.1:4789"},
+		"Endpoints":     {"vxlan", endpoints, "10.0.0.1:8286"},
+		"TCP at tunnel": {"vxlan", slice("10.0.0.1", "port: 4789"), ""},
+		"another host":  {"vxlan", slice("10.0.0.2", "port: 8286"), ""},
+		"WireGuard":     {"wireguard", slice("10.0.0.1", "port: 4789, protocol: UDP"), ""},
+	} {
+		cluster := clusterOf("overlay: {port: 4789, backend: "+c.backend+"}") + nodeText("a", "addresses: [10.0.0.1]")
+		t.Run(name, func(t *testing.T) {
+			wantUnsafe(t, map[string]string{"cluster.yaml": cluster, "other.yaml": c.document}, c.want)
+		})
+	}
+}
