@@ -60,6 +60,8 @@ const (
 	FirewallPods Name = "firewall-pods.json"
 	// ProjectData says which other hosts have data of which projects.
 	ProjectData Name = "project-data.json"
+	// ProjectHosts has the hosts of each project when it last selected this node.
+	ProjectHosts Name = "project-hosts.json"
 	// Guard has the rules of the guarded links, for the next boot.
 	Guard Name = "guard.json"
 	// Incoming has the signs that an rsync to the directory of documents is unfinished.
@@ -74,7 +76,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served, NodeNames, Firewall, FirewallPods, ProjectData, Guard, Incoming, DanglingLinks,
+		Served, NodeNames, Firewall, FirewallPods, ProjectData, Guard, Incoming, DanglingLinks, ProjectHosts,
 	}
 }
 
@@ -83,14 +85,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 13
+const version = 14
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case DanglingLinks:
+	case ProjectHosts:
 		return version
+	case DanglingLinks:
+		return 13
 	case Incoming:
 		return 12
 	case FirewallPods:

@@ -98,6 +98,7 @@ func (p *Projects) remember(c *schema.Config, peers []peerlist.Peer) {
 		return
 	}
 
+	p.rememberHosts(c)
 	if p.memory == nil {
 		p.loadMemory()
 	}
@@ -121,4 +122,36 @@ func (p *Projects) loadMemory() {
 	if err := durable.Load(p.o.StateDir, durable.ProjectData, &p.memory); err != nil {
 		p.o.Log.Warn("cannot read which hosts have data of projects", "error", err)
 	}
+}
+
+// rememberHosts saves the hosts of the projects that select this node, and keeps those of the projects that have left it.
+// The caller holds p.mu.
+func (p *Projects) rememberHosts(c *schema.Config) {
+	next := map[schema.Name][]string{}
+	for _, d := range c.Projects {
+		if slices.Contains(d.Nodes, p.o.Node) {
+			next[d.Meta.Name] = d.Nodes
+		} else if hosts := p.hostsBefore()[d.Meta.Name]; hosts != nil {
+			next[d.Meta.Name] = hosts
+		}
+	}
+	if maps.EqualFunc(p.hostsBefore(), next, slices.Equal) {
+		return
+	}
+
+	p.lastHosts = next
+	if err := durable.SaveWithoutSync(p.o.StateDir, durable.ProjectHosts, next); err != nil {
+		p.o.Log.Warn("cannot save the hosts of projects", "error", err)
+	}
+}
+
+// hostsBefore returns the hosts that each project had when it last selected this node. The caller holds p.mu.
+func (p *Projects) hostsBefore() map[schema.Name][]string {
+	if p.lastHosts == nil {
+		p.lastHosts = map[schema.Name][]string{}
+		if err := durable.Load(p.o.StateDir, durable.ProjectHosts, &p.lastHosts); err != nil {
+			p.o.Log.Warn("cannot read the hosts of projects", "error", err)
+		}
+	}
+	return p.lastHosts
 }

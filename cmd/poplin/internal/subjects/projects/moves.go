@@ -18,13 +18,13 @@ import (
 )
 
 // A host that is no longer selected keeps a project until it sees that a new host has prepared it. It asks the question of the status.
-// Nothing is saved: after a restart, the host keeps the project and asks again.
+// Only the former hosts are saved: after a restart, the host keeps the project and asks again.
 
 // placement is where the documents want a project, as this node has seen that change.
 type placement struct {
 	document *schema.Project
 	isHere   bool
-	// former are the hosts before isHere last changed. It is empty if this daemon has not seen that, and once the project runs here.
+	// former are the hosts before isHere last changed. It is empty if this node does not know them, and once the project runs here.
 	former []string
 
 	// For a project that leaves: whether it may be removed, or else why not.
@@ -41,6 +41,8 @@ func (p *Projects) notePlacements(c *schema.Config) {
 		pl := &placement{isHere: slices.Contains(d.Nodes, p.o.Node)}
 
 		switch last := p.placements[d.Meta.Name]; {
+		case last == nil && !pl.isHere:
+			pl.former = p.hostsBefore()[d.Meta.Name]
 		case last == nil, last.document.Meta.Name != d.Meta.Name:
 		case slices.Equal(last.document.Nodes, d.Nodes):
 			pl = last

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -86,5 +87,41 @@ func TestOneHostOfACycleGivesWay(t *testing.T) {
 				t.Errorf("%s: %s waits for %v", moves, move, awaited)
 			}
 		}
+	}
+}
+
+// TestRestartKeepsTheNewerCopy restarts the daemon of b, which the shop leaves. The host a has run the shop for longer.
+func TestRestartKeepsTheNewerCopy(t *testing.T) {
+	for from, isKept := range map[string]bool{"b": true, "ab": false} {
+		a, b, config := newPairWithState(t)
+		place(config, from)
+		b.lastRound()
+
+		place(config, "a")
+		for range 2 {
+			b.restart()
+			b.lastRound()
+		}
+		a.runs(deploy.OK, deploy.Copy{Since: time.Now().Add(-time.Hour)})
+		b.runs(deploy.Moving, deploy.Copy{Since: time.Now()})
+
+		if b.advanceMoves(t.Context()); strings.Contains(b.feed().Moving[shop], "a runs an older copy") != isKept {
+			t.Errorf("from %s: it waits for %q", from, b.feed().Moving[shop])
+		}
+	}
+}
+
+// runs lets a host report a running copy of the shop with data.
+func (n *testNode) runs(phase deploy.Phase, c deploy.Copy) {
+	c.Name, c.ComposeName, c.Use, c.HasData = shop, "shop", deploy.InUse, true
+	n.receive(deploy.Report{Identity: "first", Projects: []deploy.Status{{Name: shop, Phase: phase}}, Copies: []deploy.Copy{c}})
+}
+
+func TestCompatibleHosts(t *testing.T) {
+	a, _, _ := newPair()
+	a.o.StateDir = "../../compat/testdata/state-14"
+
+	if got := a.hostsBefore()[shop]; strings.Join(got, "") != "ab" {
+		t.Errorf("got %q", got)
 	}
 }

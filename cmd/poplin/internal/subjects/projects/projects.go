@@ -83,6 +83,8 @@ type Projects struct {
 	excuses    map[record.ServiceHash]excuse
 	placements map[schema.Name]*placement
 	memory     memory
+	// lastHosts is the content of durable.ProjectHosts. It is nil until hostsBefore has loaded it.
+	lastHosts map[schema.Name][]string
 	// prepared are the containers of the round that runs.
 	prepared []round.Container
 	applied  lastRound
