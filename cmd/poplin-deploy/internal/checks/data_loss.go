@@ -55,7 +55,56 @@ func (c *DataChange) checkData(own inventory.Project, mayBeEmpty bool) error {
 			})
 		}
 	}
+	if !mayBeEmpty && c.wasTakenDown(own) {
+		losses = append(losses, c.lostByTakedown(own)...)
+	}
 	return c.refusalOf(losses)
+}
+
+// wasTakenDown reports whether compose has run the project before the deployer, and has left only its volumes.
+func (c *DataChange) wasTakenDown(own inventory.Project) bool {
+	return !own.HasRun && len(own.Mounts) == 0 && len(c.own) == 0 &&
+		slices.ContainsFunc(c.disk.Volumes, func(v docker.Resource) bool { return v.Labels[docker.ProjectLabel] == own.Name })
+}
+
+// lostByTakedown returns the empty mounts whose data only the removed containers could have led to.
+func (c *DataChange) lostByTakedown(own inventory.Project) (losses []loss) {
+	hasOrphan := slices.ContainsFunc(c.disk.Volumes, func(v docker.Resource) bool {
+		return docker.IsAnonymousName(v.Name) && !slices.ContainsFunc(c.disk.Containers, func(other docker.Container) bool {
+			return slices.ContainsFunc(other.Mounts, func(m docker.Mount) bool { return m.Name == v.Name })
+		})
+	})
+
+	for _, m := range c.next {
+		l := loss{place: m.Place}
+		l.what = fmt.Sprintf("the compose project %s was taken down on this host, and service %s would start with an empty %s",
+			own.Name, m.Service, m.Place)
+
+		switch {
+		case !c.awaitsData(m, own) || c.version.Spec().LeaveBehind.Has(m.Place):
+			continue
+		case m.Place.Kind() == places.Path && places.IsBelow(c.version.Home, m.Place.Name()):
+			l.bring = "copy it from the former directory to " + m.Dir + ", and run " + deploy.Command(deploy.Apply, c.version.Spec().Name)
+		case m.Place.Kind() == places.Anonymous && hasOrphan:
+			l.bring = "find it with `docker volume ls -f dangling=true`, copy it into a named volume, and commit that for " + m.Target
+		default:
+			continue
+		}
+		losses = append(losses, l)
+	}
+	return losses
+}
+
+// awaitsData reports whether a mount is an empty directory for the data of a server. One with settings or code from git is not.
+func (c *DataChange) awaitsData(m inventory.Mount, own inventory.Project) bool {
+	if m.Place.Kind() == places.Path {
+		for name := range c.version.CommittedBelow(m.Place.Name()) {
+			if !slices.Contains([]string{".gitkeep", ".keep", ".gitignore"}, filepath.Base(name)) {
+				return false
+			}
+		}
+	}
+	return !m.ReadOnly && !m.IsRuntime() && !c.version.IsJob(m.Service) && !inventory.HasFiles(m.Dir, own.IsCommitted)
 }
 
 // refusalOf describes the first loss, and names the places of all.

@@ -48,9 +48,11 @@ type fake struct {
 	committed, links map[string]string
 	configStderr     string
 	decrypts         bool
+	namesItself      bool // the Project has spec.composeName
 	passwords        schema.ProjectSecrets
 	leaveBehind      places.List
 	target           *state.Target // of the last preparation
+	layer            []string      // the changes of each container
 	dns              []netip.Addr
 	obstructedUntil  time.Time
 
@@ -120,6 +122,7 @@ func (f *fake) commit(services string) (*state.Target, func(dir string) error) {
 		target.Files[name] = files.Entry{ID: id, Mode: fs.ModeSymlink}
 	}
 	target.Project.Decrypt = f.decrypts
+	target.Project.Named = f.namesItself
 	target.Secrets = f.passwords
 	target.Project.LeaveBehind = f.leaveBehind
 	f.target = target
