@@ -16,6 +16,8 @@ type Copy struct {
 	Use Use `json:"use"`
 	// HasData says that a writable mount has files that are not from git.
 	HasData bool `json:"hasData,omitempty"`
+	// LeftBehind is the annotation places.LeaveBehind of its last turn. Those entries do not give up this copy.
+	LeftBehind string `json:"leftBehind,omitempty"`
 	// Since and Until are the start and the end of its last run, as far as the host knows them.
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`

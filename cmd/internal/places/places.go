@@ -74,7 +74,17 @@ func ListOf(p *schema.Project, annotation string) List { return Parse(p.Meta.Ann
 
 // GiveUp returns the words of a remedy that lets a Project start without the data of more places.
 func GiveUp(p *schema.Project, added ...Place) string {
-	return ListOf(p, LeaveBehind).Annotate(LeaveBehind, added...)
+	return ListOf(p, LeaveBehind).GiveUp(p.Meta.Name, added...)
+}
+
+// GiveUp is like the function GiveUp, for a Project whose annotation LeaveBehind has this list. An entry that is there already has not
+// counted, because the version that has the data was deployed with it.
+func (l List) GiveUp(project schema.Name, added ...Place) string {
+	if spent := lists.First(added, l.Has); spent != "" {
+		return "run `poplin project start " + strings.TrimPrefix(project.String(), "default/") + " --force`; the entry " + string(spent) +
+			" in " + LeaveBehind + " has counted only for an earlier deployment"
+	}
+	return l.Annotate(LeaveBehind, added...)
 }
 
 // Parse returns the places in a text. It does not check them, because a wrong one matches no place.

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/state"
 	"github.com/poplin-net/poplin/schema/lists"
 )
 
@@ -27,7 +28,7 @@ type loss struct {
 func (c *DataChange) checkData(own inventory.Project, mayBeEmpty bool) error {
 	all := c.disk.Mounts(own)
 	mounts := lists.Filter(all, func(m inventory.Mount) bool {
-		return m.HasData() && !own.IsJobsOwn(m) && !mayBeEmpty && !c.version.Spec().LeaveBehind.Has(m.Place)
+		return m.HasData() && !own.IsJobsOwn(m) && !mayBeEmpty && !c.givesUp(m)
 	})
 
 	var losses []loss
@@ -59,6 +60,22 @@ func (c *DataChange) checkData(own inventory.Project, mayBeEmpty bool) error {
 		losses = append(losses, c.lostByTakedown(own)...)
 	}
 	return c.refusalOf(losses)
+}
+
+// givesUp reports whether the Project gives up the data of a mount. An entry is spent once a version has been deployed with it.
+// After a failed turn, it still counts for the services that the turn has not reached, and for the data that was missing.
+func (c *DataChange) givesUp(m inventory.Mount) bool {
+	switch last := c.last.Plan; {
+	case !c.version.Spec().LeaveBehind.Has(m.Place):
+		return false
+	case last == nil || !last.Target.Project.LeaveBehind.Has(m.Place):
+		return true
+	case !c.last.Unfinished && c.last.Broken == "":
+		return false
+	}
+
+	s := lists.First(c.last.Plan.Services, func(s state.Service) bool { return s.Name == m.Service })
+	return m.IsLost || !slices.ContainsFunc(c.own, s.Matches)
 }
 
 // wasTakenDown reports whether compose has run the project before the deployer, and has left only its volumes.
@@ -118,7 +135,7 @@ func (c *DataChange) refusalOf(losses []loss) error {
 	return deploy.Error{
 		What: first.what,
 		Remedy: fmt.Sprintf("to bring the data, %s. To start %s, %s",
-			first.bring, cmp.Or(first.instead, "without it"), c.version.Spec().LeaveBehind.Annotate(places.LeaveBehind, left...)),
+			first.bring, cmp.Or(first.instead, "without it"), c.version.Spec().LeaveBehind.GiveUp(c.version.Spec().Name, left...)),
 	}
 }
 
@@ -233,7 +250,7 @@ func (c *DataChange) Inherit(owner inventory.Project, isRenamed bool) (inherited
 		if heir.Place != "" {
 			heir.Content = inventory.Filled
 			inherited = append(inherited, heir)
-		} else if isRenamed && !c.version.Spec().LeaveBehind.Has(old.Place) {
+		} else if isRenamed && (!c.version.Spec().LeaveBehind.Has(old.Place) || owner.LeftBehind.Has(old.Place)) {
 			lacking = append(lacking, old)
 		}
 	}

@@ -44,6 +44,8 @@ type Project struct {
 	Anonymous []string
 	// Jobs are the services that run to their end.
 	Jobs []string
+	// LeftBehind is the annotation places.LeaveBehind of its last turn. Those entries do not give up the data that it has now.
+	LeftBehind places.List
 	// IsCommitted reports whether a file of the host is as git has it. It is nil for a removed project.
 	IsCommitted func(path string) bool
 }

@@ -100,6 +100,7 @@ func (p *Project) recall() inventory.Project {
 	if plan := p.state.Plan; plan != nil {
 		definitions = slices.AppendSeq(definitions, maps.Keys(plan.Definitions))
 		out.IsCommitted = p.committedFiles(plan)
+		out.LeftBehind = plan.Target.Project.LeaveBehind
 	}
 
 	if p.state.Definitions != nil || p.state.Plan != nil {
@@ -187,6 +188,9 @@ func (p *Project) Copy() deploy.Copy {
 	c := deploy.Copy{
 		Name: p.record.Document, Path: p.record.Path, ComposeName: p.name, Since: p.record.Since, Until: p.record.Until,
 		HasData: inventory.HasData(p.record.Mounts) || p.record.Version == 0,
+	}
+	if plan := p.state.Plan; plan != nil {
+		c.LeftBehind = plan.Target.Project.LeaveBehind.String()
 	}
 
 	switch {

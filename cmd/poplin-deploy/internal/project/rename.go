@@ -41,7 +41,9 @@ func (p *Project) CheckRename(ctx context.Context, t *state.Target, formers []Fo
 		if err != nil {
 			return err
 		}
-		if t.Project.LeaveBehind.Has(places.Project.Named(former.Name)) || !inventory.HasData(disk.Mounts(owner)) {
+
+		whole := places.Project.Named(former.Name)
+		if (t.Project.LeaveBehind.Has(whole) && !owner.LeftBehind.Has(whole)) || !inventory.HasData(disk.Mounts(owner)) {
 			continue
 		}
 
@@ -54,7 +56,7 @@ func (p *Project) CheckRename(ctx context.Context, t *state.Target, formers []Fo
 		switch inherited, lacking := heir.Inherit(owner, former.IsRenamed); {
 		case len(lacking) > 0:
 			lost = append(lost, lacking...)
-			names = append(names, places.Project.Named(former.Name))
+			names = append(names, whole)
 		case len(inherited) > 0:
 			// The places are recorded now, because the first turn may be long from now.
 			p.record.Mounts = lists.AppendNew(p.record.Mounts, inherited...)
@@ -70,7 +72,7 @@ func (p *Project) CheckRename(ctx context.Context, t *state.Target, formers []Fo
 	return deploy.Error{
 		What: fmt.Sprintf("%s takes the place of %s, and would start without its data in %s", p.name, names[0].Name(), lost[0].Place),
 		Remedy: fmt.Sprintf("if it is that project under a new name, set spec.composeName to %s, which keeps the data. To start without it, %s",
-			names[0].Name(), t.Project.LeaveBehind.Annotate(places.LeaveBehind, names...)),
+			names[0].Name(), t.Project.LeaveBehind.GiveUp(t.Project.Name, names...)),
 	}
 }
 

@@ -122,7 +122,7 @@ func TestValidateDataAnnotations(t *testing.T) {
 		{leaveBehind("shop_old"), 3, `"shop_old" in data.poplin/leave-behind is not a place; .*volume, path, anonymous`},
 		{leaveBehind("path:./data"), 3, "matches no place"},
 		{leaveBehind("volume:shop_v, node:alpha, project:shop"), 0,
-			"volume:shop_v, which the project uses now(?s:.*)0 errors, 3 warnings"},
+			"node:alpha, which the project uses now(?s:.*)0 errors, 1 warning"},
 		{"annotations: {data.poplin/skip-export: 'volume:shop_v'}", 0, noFindings},
 		{"annotations: {data.poplin/skip-export: 'volumes:a'}", 3, "is not a place"},
 		{"annotations: {data.poplin/leave-behnid: 'node:beta'}", 3, `is unknown.*did you mean "data.poplin/leave-behind"`},

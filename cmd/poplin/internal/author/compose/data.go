@@ -154,21 +154,10 @@ func (c *dataChecker) checkPlace(annotation string, place places.Place) {
 	case place.Kind() == places.Path && (!path.IsAbs(name) || path.Clean(name) != name):
 		c.warn(at, "%.80q in %s matches no place; write the path as hosts name it, such as path:/srv/poplin/%s/data",
 			place, annotation, c.project.NameOnHost())
-	case annotation == places.LeaveBehind && c.uses(place):
-		at.Advisory = true // a commit that swaps two places needs the entry
-		c.warn(at, "%s names %s, which the project uses now, so a later change would give up its data unasked; "+
+	case annotation == places.LeaveBehind && place.Kind() == places.Node && slices.Contains(c.project.Nodes, name):
+		// A host that is down cannot tell that the entry is spent.
+		at.Advisory = true // a host that was installed again needs the entry
+		c.warn(at, "%s names %s, which the project uses now, so its data would be given up unasked if that host fails; "+
 			"remove the entry after the deployment", annotation, place)
 	}
-}
-
-func (c *dataChecker) uses(place places.Place) bool {
-	switch place.Kind() {
-	case places.Node:
-		return slices.Contains(c.project.Nodes, place.Name())
-	case places.Project:
-		return place.Name() == c.project.NameOnHost()
-	case places.Container:
-		return slices.Contains(c.layout.Services, place.Name())
-	}
-	return slices.ContainsFunc(c.layout.Mounts, func(m places.Mount) bool { return m.Place == place && !m.ReadOnly })
 }

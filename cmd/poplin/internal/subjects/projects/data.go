@@ -127,7 +127,7 @@ func (e evidence) judge(d *schema.Project, former []string) (result deploy.Searc
 		isRenamed := c.ComposeName != "" && c.ComposeName != d.NameOnHost()
 
 		switch {
-		case leftBehind.Has(places.Node.Named(node)), isRenamed && leftBehind.Has(places.Project.Named(c.ComposeName)):
+		case givesUp(d, c, places.Node.Named(node)), isRenamed && givesUp(d, c, places.Project.Named(c.ComposeName)):
 		case c.Supersedes(own) && (!isServed || c.Use == deploy.InUse || slices.Contains(former, node)):
 			holders = append(holders, node)
 		case c.Use == deploy.InUse && a != nil && a.of(c.Name).State != api.ProjectMoving:
@@ -153,6 +153,11 @@ func (e evidence) judge(d *schema.Project, former []string) (result deploy.Searc
 		result.Doubt = e.rebuilt(d, "may have had data on this host, which has never reached the other nodes to ask them")
 	}
 	return result
+}
+
+// givesUp reports whether a Project gives up a copy by one of its names. An entry with which that copy was deployed is spent.
+func givesUp(d *schema.Project, c deploy.Copy, name places.Place) bool {
+	return places.ListOf(d, places.LeaveBehind).Has(name) && !places.Parse(c.LeftBehind).Has(name)
 }
 
 // otherHosts returns the sorted nodes that may have data of a project, and are not selected for it.

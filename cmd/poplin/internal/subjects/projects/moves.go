@@ -195,7 +195,7 @@ func (pl *placement) awaitedHosts(c *schema.Config, self string, answers statusA
 // hostWithOlderCopy returns a new host that has run the project since before this one began to, or "". That happens if a commit
 // selects a host again that was dead meanwhile. Docker has started its containers, so no search could refuse them.
 func (pl *placement) hostWithOlderCopy(own deploy.Copy, self string, answers statusAnswers) string {
-	if !own.HasData || len(pl.former) == 0 || places.ListOf(pl.document, places.LeaveBehind).Has(places.Node.Named(self)) {
+	if !own.HasData || len(pl.former) == 0 || givesUp(pl.document, own, places.Node.Named(self)) {
 		return ""
 	}
 
@@ -208,9 +208,14 @@ func (pl *placement) hostWithOlderCopy(own deploy.Copy, self string, answers sta
 
 func (pl *placement) olderCopyRemedy(self string) string {
 	name, host := pl.document.Meta.Name, pl.olderCopyOn
+
+	giveUp := places.GiveUp(pl.document, places.Node.Named(self))
+	if places.ListOf(pl.document, places.LeaveBehind).Has(places.Node.Named(self)) { // the entry is spent
+		giveUp = "run " + deploy.Command(deploy.Stop, name, "--node", self)
+	}
 	return fmt.Sprintf("to use the newer data, run %s, %s and %s. Otherwise %s",
 		deploy.Command(deploy.Stop, name, "--node", host), deploy.Command(deploy.Purge, name, "--node", host),
-		deploy.Command(deploy.Move, name, "--to", host), places.GiveUp(pl.document, places.Node.Named(self)))
+		deploy.Command(deploy.Move, name, "--to", host), giveUp)
 }
 
 // hasPrepared reports whether a host has got a version of a project past the preparation, and keeps it.

@@ -125,3 +125,16 @@ func TestCompatibleHosts(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestEntryOfAnEarlierDeploymentGivesUpNoHost(t *testing.T) {
+	for deployedWith, want := range map[string]string{"": "starts", "node:a": "`poplin project start shop --force`"} {
+		a, b, config := newPair()
+		place(config, "b")
+		leaveBehind(config, "node:a")
+		a.runs(deploy.Moving, deploy.Copy{LeftBehind: deployedWith})
+
+		if got := b.find(t); !strings.Contains(got, want) {
+			t.Errorf("deployed with %q: %s", deployedWith, got)
+		}
+	}
+}

@@ -74,14 +74,17 @@ func (p Pair) isMove() bool {
 	return len(p.lostNodes()) > 0 && len(p.gainedNodes()) > 0 && !p.HasNewComposeName()
 }
 
-// IsLeftBehind reports whether the Project may start without the data of all these places.
+// IsLeftBehind reports whether the Project may start without the data of all these places. Only a new entry counts.
 func (p Pair) IsLeftBehind(list ...places.Place) bool {
-	return len(lists.Without(list, places.ListOf(p.Now, places.LeaveBehind))) == 0
+	return len(lists.Without(list, p.addedEntries())) == 0
+}
+
+func (p Pair) addedEntries() places.List {
+	return lists.Without(places.ListOf(p.Now, places.LeaveBehind), places.ListOf(p.Was, places.LeaveBehind))
 }
 
 func (p Pair) newlyLeftBehind() places.List {
-	added := lists.Without(places.ListOf(p.Now, places.LeaveBehind), places.ListOf(p.Was, places.LeaveBehind))
-	return lists.Filter(added, places.Place.IsValid)
+	return lists.Filter(p.addedEntries(), places.Place.IsValid)
 }
 
 // startWithout returns the remedy that gives up some places. Its annotation keeps the present entries.
