@@ -142,7 +142,7 @@ func newRootCommand() *cobra.Command {
 	root.PersistentFlags().StringVar(&o.keyFile, "key-file", secrets.DefaultKeyFile, "`FILE` with the key for encrypted files")
 	_ = root.PersistentFlags().MarkHidden("key-file") // for tests: `poplin secrets` asks only for the default
 
-	var request state.Request
+	request := state.Request{Env: true}
 	apply := &cobra.Command{
 		Use: "apply [NAMESPACE/]NAME", Short: "Deploy a project again, as after a change of its .env", Long: applyHelp,
 		Args: cobra.ExactArgs(1),
@@ -156,7 +156,7 @@ func newRootCommand() *cobra.Command {
 	root.AddCommand(newRunCommand(&o), newOrderCommand(&o), newRecipientCommand(&o), apply, &cobra.Command{
 		Use: "adopt [NAMESPACE/]NAME", Short: "Take over a running compose project with its data", Long: adoptHelp, Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			err := o.apply(c.Context(), args[0], state.Request{Adopt: true}, applyOutput{out: c.OutOrStdout()})
+			err := o.apply(c.Context(), args[0], state.Request{Adopt: true, Env: true}, applyOutput{out: c.OutOrStdout()})
 			return onLaptop(err, deploy.Adopt, args[0])
 		},
 	}, &cobra.Command{

@@ -85,6 +85,7 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 	case deploy.Apply, deploy.Adopt, deploy.Restart:
 		r := state.Request{Pull: order.Pull, Keep: order.Keep, Adopt: order.Verb == deploy.Adopt, Service: order.Service}
 		r.Restart = order.Verb == deploy.Restart || order.Service != ""
+		r.Env = !r.Restart
 		if err := host.CheckRestart(order.ComposeName, order.Service); r.Restart && err != nil {
 			return err
 		}

@@ -2,7 +2,7 @@
 // a preparation.
 //
 // A check may read files and try whether a port is free. It writes no file, runs no command, and changes no saved state.
-// Run has most checks. HostFiles and Early come before compose reads the project, and DataChange needs the images.
+// Run has most checks. HostFiles, DotEnv and Early come before compose reads the project, and DataChange needs the images.
 package checks
 
 import (

@@ -124,7 +124,10 @@ func (p *Project) readHome(in *inputs) (err error) {
 	if err := checks.HostFiles(w.Files, p.balancer.LastFeed().Node); err != nil {
 		return err
 	}
-	return w.AddEnvFiles(home)
+	if err := w.AddEnvFiles(home); err != nil || in.Request.Env {
+		return err
+	}
+	return checks.DotEnv(w.Files, &p.history, in.Docker.Of(p.name))
 }
 
 // observe returns all containers, networks and volumes of the host.

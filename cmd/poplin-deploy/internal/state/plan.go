@@ -58,6 +58,7 @@ type Request struct {
 	Pull  bool `json:"pull,omitempty"`  // take the newest image of each reference
 	Adopt bool `json:"adopt,omitempty"` // take over containers that run from another directory
 	Keep  bool `json:"keep,omitempty"`  // keep the files that the host has changed and git has deleted
+	Env   bool `json:"env,omitempty"`   // take the changes of a .env that a container can write
 
 	// Restart replaces the containers of Service, or of all servers if that is "".
 	Restart bool   `json:"restart,omitempty"`
