@@ -2,7 +2,10 @@ package checks
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -122,6 +125,52 @@ func (c *DataChange) awaitsData(m inventory.Mount, own inventory.Project) bool {
 		}
 	}
 	return !m.ReadOnly && !m.IsRuntime() && !c.version.IsJob(m.Service) && !inventory.HasFiles(m.Dir, own.IsCommitted)
+}
+
+// CheckLayers refuses a new, empty mount at a path where the container that it replaces has written files.
+func (c *DataChange) CheckLayers(ctx context.Context, reader inventory.LayerReader, own inventory.Project) error {
+	var losses []loss
+	for _, next := range c.next {
+		old := lists.First(c.own, func(old docker.Container) bool {
+			isMounted := slices.ContainsFunc(old.Mounts, func(m docker.Mount) bool { return places.IsBelow(m.Destination, next.Target) })
+			return old.Service() == next.Service && !old.IsOneOff() && !isMounted
+		})
+
+		place := places.Container.Named(next.Service)
+		isGivenUp := c.givesUp(inventory.Mount{Mount: places.Mount{Service: next.Service, Place: place}})
+		if old.ID == "" || isGivenUp || slices.Contains(own.Jobs, next.Service) || !c.awaitsData(next, own) {
+			continue
+		}
+
+		layer, err := inventory.ReadLayer(ctx, reader, old, next.Target)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if layer.Size > 0 {
+			losses = append(losses, c.covered(old, next))
+		}
+	}
+	return c.refusalOf(losses)
+}
+
+// covered describes the loss of the files that a container has at the target of a new mount.
+func (c *DataChange) covered(old docker.Container, next inventory.Mount) loss {
+	to := next.Dir
+	if next.Place.Kind() == places.Anonymous {
+		to = "a named volume that you create and commit for that path"
+	} else if to == "" {
+		to = "the volume that `docker volume create " + next.Volume + "` makes"
+	}
+
+	name := c.version.Spec().Name
+	return loss{
+		place: places.Container.Named(next.Service),
+		what: fmt.Sprintf("service %s would start with %s, and without the files that its container has in %s",
+			next.Service, describe(next), next.Target),
+		bring: fmt.Sprintf("run %s, copy %s:%s/. with `docker cp -a` to %s, and run %s",
+			deploy.Command(deploy.Stop, name), old.PlainName(), next.Target, to, deploy.Command(deploy.Start, name)),
+		instead: "without them, which deletes them",
+	}
 }
 
 // refusalOf describes the first loss, and names the places of all.

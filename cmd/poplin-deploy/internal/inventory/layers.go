@@ -46,7 +46,7 @@ func (d *Data) Layers(ctx context.Context, reader LayerReader) (layers []Layer, 
 			continue
 		}
 
-		layer, err := readLayer(ctx, reader, c)
+		layer, err := ReadLayer(ctx, reader, c, "/")
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -57,7 +57,8 @@ func (d *Data) Layers(ctx context.Context, reader LayerReader) (layers []Layer, 
 	return layers, nil
 }
 
-func readLayer(ctx context.Context, reader LayerReader, c docker.Container) (Layer, error) {
+// ReadLayer returns the part of a container's layer that is below a path.
+func ReadLayer(ctx context.Context, reader LayerReader, c docker.Container, below string) (Layer, error) {
 	layer := Layer{Service: c.Service()}
 	changes, err := reader.Changes(ctx, c)
 	if err != nil {
@@ -70,7 +71,7 @@ func readLayer(ctx context.Context, reader LayerReader, c docker.Container) (Lay
 	}
 	files := slices.DeleteFunc(changes, func(name string) bool {
 		isMounted := slices.ContainsFunc(c.Mounts, func(m docker.Mount) bool { return places.IsBelow(m.Destination, name) })
-		return isParent[name] || isMounted || scratch.MatchString(name)
+		return isParent[name] || isMounted || scratch.MatchString(name) || !places.IsBelow(below, name)
 	})
 	slices.Sort(files)
 

@@ -59,7 +59,7 @@ func (p *Project) provide(ctx context.Context, in *inputs, checked checks.Result
 		seen, err = p.host.observe(ctx) // a pull or a build may have taken long
 	}
 	if err == nil {
-		found.Data, err = p.claimData(v, found.Images, seen, in.Request.Empty)
+		found.Data, err = p.claimData(ctx, v, found.Images, seen, in.Request.Empty)
 	}
 	if err != nil {
 		p.releaseEarlierAttempts(ctx, found.Images.IDs())
@@ -110,11 +110,16 @@ func (p *Project) getImages(ctx context.Context, in *inputs, warnings *state.War
 }
 
 // claimData refuses a version that would lose data, or share it with another project. Otherwise it reserves its mounts.
-func (p *Project) claimData(v *version.Version, got images.Set, seen docker.Snapshot, mayBeEmpty bool) (checks.DataResult, error) {
+func (p *Project) claimData(
+	ctx context.Context, v *version.Version, got images.Set, seen docker.Snapshot, mayBeEmpty bool,
+) (checks.DataResult, error) {
 	change := checks.NewDataChange(v, got, &p.state, seen, p.host.RecallAll())
 	own := p.recall()
 
 	result, err := change.Check(own, mayBeEmpty)
+	if err == nil && !mayBeEmpty {
+		err = change.CheckLayers(ctx, p.host.Docker, own)
+	}
 	if err != nil {
 		return result, err
 	}

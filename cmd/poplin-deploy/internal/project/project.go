@@ -24,6 +24,7 @@ import (
 
 // Engine is a docker.Client.
 type Engine interface {
+	inventory.LayerReader
 	Run(ctx context.Context, dir string, args ...string) (docker.Output, error)
 	Exec(ctx context.Context, container string, p docker.Process) (int, error)
 	Containers(ctx context.Context, project string) ([]docker.Container, error)
