@@ -70,9 +70,9 @@ func TestValidateProjects(t *testing.T) {
 		{"tags", web("build: .., env_file: ../a") + override("build: !reset null, env_file: !override [a]"), valid},
 		{"replaced mount", web("volumes: [../a:/a]") + override("volumes: [./a:/a]"), valid},
 		{"other profile", main("services: {web: {}, dev: {profiles: [dev], build: ..}}"), valid},
-		{"dropped ports file", write("poplin.web-80.yaml", "services: {web: {}}"), "warning: without poplin.web-80.yaml"},
+		{"dropped ports file", write("poplin.web-80.yaml", "services: {web: {}}"), "error: without poplin.web-80.yaml"},
 		{"ports file below the path", write("poplin.web-80.yaml", "") + spec("s|compose/shop|compose, files: [shop/compose.yaml]|"),
-			"warning: without shop/poplin.web-80.yaml"},
+			"error: without shop/poplin.web-80.yaml"},
 		{"ports file of a base", "mkdir a; mv compose.yaml a; touch a/poplin.db-80.yaml;" +
 			web("extends: {file: a/compose.yaml, service: web}"), valid},
 		{"disabled empty profile", web(`profiles: ["", dev]`) + spec("s/pods:/profiles: [a], &/"), `needs the profile "dev"`},

@@ -2,14 +2,15 @@ package cli
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
-func TestValidateWarnsOfIgnoredMounts(t *testing.T) {
-	const none, file = "0 errors, 0 warnings", "git ignores compose/shop/a.yml, so hosts mount an empty directory.*/srv/poplin/shop/a.yml"
+func TestValidateFindsIgnoredMounts(t *testing.T) {
+	const none, file = "0 errors, 0 warnings", "error: git ignores compose/shop/a.yml, so hosts mount an empty directory.*host-files"
 	const directory = "git ignores compose/shop/dir/.*, so hosts mount ./dir without it"
 
 	for _, c := range []struct{ name, mounts, script, want string }{
@@ -17,8 +18,11 @@ func TestValidateWarnsOfIgnoredMounts(t *testing.T) {
 		{"fresh clone", "./a.yml:/a", "", file},
 		{"long syntax", "{type: bind, source: a.yml, target: /a}", "touch a.yml", file},
 		{"default", `"${A:-${B:-./a.yml}}:/a"`, "touch a.yml", file},
-		{"any file", "./dir/users:/a", "touch dir/users", "dir/users, so hosts mount an empty directory"},
-		{"link", "./link:/a", "touch a.yml; ln -s a.yml link", "git ignores compose/shop/link"},
+		{"any file", "./dir/users:/a", "touch dir/users", "warning: .*dir/users, so hosts mount an empty directory"},
+		{"read-only file", "./dir/users:/a:ro", "touch dir/users", "error: .*dir/users, so hosts mount an empty directory"},
+		{"file of the host", "./a.yml:/a",
+			`touch a.yml; sed -i 's/name: shop/&, annotations: {secrets.poplin\/host-files: a.yml}/' ../../shop.yaml`, none},
+		{"link", "./link:/a:ro", "touch a.yml; ln -s a.yml link", "error: git ignores compose/shop/link"},
 		{"directory", "./dir:/a", "touch dir/.gitkeep dir/app.toml", directory},
 		{"directory in etc", "./dir:/etc/app:ro", "touch dir/users", directory},
 		{"tracked", "./a.yml:/a", "touch a.yml; git add -f a.yml", none},
@@ -34,18 +38,23 @@ func TestValidateWarnsOfIgnoredMounts(t *testing.T) {
 			sh(t, `cd network/compose/shop; mkdir dir; printf 'a.yml\ndir/\n.env\n' >.gitignore
 				echo 'services: {web: {volumes: [`+c.mounts+`]}}' >compose.yaml;`+c.script)
 
-			expect(t, "validate --strict network", 0, c.want)
+			code := 0
+			if strings.HasPrefix(c.want, "error") {
+				code = 3
+			}
+			expect(t, "validate --strict network", code, c.want)
 		})
 	}
 }
 
-func TestSiteAddWarnsOfIgnoredMountBeforeFirstCommit(t *testing.T) {
+func TestSiteAddRequiresIgnoredMountBeforeFirstCommit(t *testing.T) {
 	inWebCluster(t, map[string]string{
 		"a/compose.yaml": "services: {web: {expose: [80], volumes: ['./users:/users:ro']}}", "a/users": "ada", "a/.gitignore": "users",
 	})
 	sh(t, "git init")
 
-	expectCommand(t, exit.Done, "Warning: a/compose.yaml:1: git ignores a/users", addSite("a.example.com --compose a")...)
+	expectCommand(t, exit.Done, "users stays out of git", addSite("a.example.com --compose a")...)
+	wantParts(t, "projects/a.yaml", `host-files: "users"`)
 }
 
 func TestValidateWarnsOfLargeComposeFile(t *testing.T) {

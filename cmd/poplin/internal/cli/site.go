@@ -75,6 +75,7 @@ func newSiteAddCommand() *cobra.Command {
 
 			site.Users = given.values("user")
 			site.Publish = given.values("publish")
+			site.SharedNetworks = given.values("share-network")
 			site.Host = args[0]
 			site.Login = os.Getenv(remote.Variable)
 			site.Sudo, _ = strconv.ParseBool(os.Getenv(cmdutil.VariableOf(cmdutil.SudoFlag))) // false if it is not set
@@ -107,6 +108,7 @@ func newSiteAddCommand() *cobra.Command {
 	flags.StringVar(&site.Project, "project", "", "`name` of the project (default: the one that compose gives it)")
 	flags.String("user", "", "`name` of a user to admit, repeatable; passwords are asked for, or read from standard input")
 	flags.String("publish", "", "`port` of the host in the compose file to open to everybody, such as 2222 or 53/udp; repeatable")
+	flags.String("share-network", "", "external Docker `network` to keep, whose containers pass by the policy; repeatable")
 	given = recordSiteFlags(flags)
 	flags.BoolVar(&isEncrypted, "encrypt", false, "commit env files and secrets encrypted; needs sops, and asks the node for its key")
 	c.SetFlagErrorFunc(explainPort)

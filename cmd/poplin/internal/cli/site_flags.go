@@ -67,7 +67,7 @@ func (f siteFlags) check() error {
 	if len(users) == 0 {
 		return errors.New("--compose is required: the compose file, or its directory")
 	}
-	for _, name := range []string{"node", "service", "port", "project", "publish"} {
+	for _, name := range []string{"node", "service", "port", "project", "publish", "share-network"} {
 		if len(f.values(name)) > 0 {
 			return fmt.Errorf("--compose is required with --%s; to add a user to a site, give only --user", name)
 		}

@@ -256,11 +256,12 @@ func TestSiteAddIgnoresDataThatAnotherServiceReads(t *testing.T) {
 	wantRepeatable(t, args)
 }
 
-func TestSiteAddWarnsOfSharedNetwork(t *testing.T) {
+func TestSiteAddRefusesSharedNetwork(t *testing.T) {
 	inWebClone(t, map[string]string{
 		"a/compose.yaml": "{services: {web: {expose: [80], networks: [proxy, own]}}, networks: {proxy: {external: true}, own: {}}}",
 	})
-	expectCommand(t, exit.Done, `containers on the Docker network "proxy" reach`, addSite("a.example.com --compose a")...)
+	expectCommand(t, exit.Usage, "add --share-network proxy", addSite("a.example.com --compose a")...)
+	expectCommand(t, exit.Done, `on the Docker network "proxy" reach`, addSite("a.example.com --compose a --share-network proxy")...)
 }
 
 func TestSiteAddGivesEachSiteItsOwnNetworks(t *testing.T) {
@@ -268,7 +269,7 @@ func TestSiteAddGivesEachSiteItsOwnNetworks(t *testing.T) {
 networks: {default: {name: app}, back: {name: back, driver: bridge}, proxy: {name: traefik, external: true}}`
 	inWebClone(t, map[string]string{"../a/compose.yaml": content})
 
-	args := addSite("a.example.com --compose ../a")
+	args := addSite("a.example.com --compose ../a --share-network proxy")
 	expectCommand(t, exit.Done, `containers on the Docker network "proxy" reach`, args...)
 	wantParts(t, "compose/a/poplin.web-80.yaml", `networks:
   "back": {name: !reset null}

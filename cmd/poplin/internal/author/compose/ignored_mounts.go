@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -32,7 +34,16 @@ type bindMount struct {
 	name  string // relative to the Project's path
 }
 
-// checkIgnoredMounts warns of mounted settings that hosts do not get. Docker mounts an empty directory in place of a missing path.
+// IgnoredFiles returns the mounted files that a Project below a directory must list in schema.HostFilesAnnotation.
+func IgnoredFiles(ctx context.Context, dir string, p *schema.Project) []string {
+	c := newProjectChecker(p, clone.OpenWorkTree(ctx, dir))
+	c.check(dir)
+	c.checkIgnoredMounts(ctx, dir)
+	return slices.Compact(slices.Sorted(slices.Values(c.ignoredFiles)))
+}
+
+// checkIgnoredMounts finds mounted settings that hosts do not get. Docker mounts an empty directory in place of a missing path.
+// It only warns of a file that may be optional, data, or the work of a container.
 func (c *projectChecker) checkIgnoredMounts(ctx context.Context, treeDir string) {
 	if c.found.Errors() > 0 {
 		return
@@ -49,6 +60,17 @@ func (c *projectChecker) checkIgnoredMounts(ctx context.Context, treeDir string)
 		// A repository that ignores the whole project is not the one from which hosts fetch.
 		ignored := c.firstIgnored(ctx, slices.DeleteFunc(m.settings(os.DirFS(dir), isWritten), c.isPrivate))
 		if ignored == "" || c.firstIgnored(ctx, []string{c.model.Files[0].File}) != "" {
+			continue
+		}
+
+		mayBeGenerated := slices.ContainsFunc(mounts, func(other bindMount) bool {
+			return !other.readOnly && strings.HasPrefix(m.name, other.name+"/")
+		})
+		if ignored == m.name && !mayBeGenerated && (!isWritten || IsSettingsName(m.name)) {
+			c.ignoredFiles = append(c.ignoredFiles, ignored)
+			c.refuse(c.place(m.entry.File, m.entry.Node), "git ignores %s, so hosts mount an empty directory in its place; "+
+				"commit it, or add %s to the Project's annotation %s, and copy it to the host",
+				path.Join(c.project.Path, ignored), ignored, schema.HostFilesAnnotation)
 			continue
 		}
 
@@ -82,7 +104,7 @@ func (c *projectChecker) bindMounts() (mounts []bindMount) {
 // isPrivate reports whether a file is an env file, a secret, decrypted or a file of the host. Those are meant to stay out of git.
 func (c *projectChecker) isPrivate(name string) bool {
 	return envName().MatchString(name) || slices.Contains(c.secrets, name) || c.decrypted[name] != "" ||
-		slices.Contains(c.project.Secrets.HostFiles, name)
+		slices.ContainsFunc(c.project.Secrets.HostFiles, func(listed string) bool { return strings.HasPrefix(name+"/", listed+"/") })
 }
 
 // settings returns the mounted file, or the settings in the mounted directory.

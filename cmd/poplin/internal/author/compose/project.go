@@ -54,7 +54,7 @@ func CheckProjects(ctx context.Context, tree source.Tree, projects []*schema.Pro
 		c := newProjectChecker(p, work)
 		c.checkIgnored(tree.Files)
 		c.check(tree.Resolved)
-		c.checkPortsFiles(tree.Resolved, projects)
+		c.checkPortsFiles(tree, projects)
 		c.checkIgnoredMounts(ctx, tree.Resolved)
 		found = append(found, c.found...)
 	}
@@ -77,6 +77,8 @@ type projectChecker struct {
 	services map[string]*service
 	// named are the paths that the files name, and secrets are those of secrets.
 	named, secrets []string
+	// ignoredFiles are the mounted files that checkIgnoredMounts has refused.
+	ignoredFiles []string
 	// decrypted is the result of decryptedFiles.
 	decrypted map[string]string
 
@@ -206,26 +208,24 @@ func (c *projectChecker) checkNames(field string, names []string) {
 	}
 }
 
-// checkPortsFiles warns of a file of `poplin site add` that no Project uses, because it is what closes the port of a site.
-func (c *projectChecker) checkPortsFiles(treeDir string, all []*schema.Project) {
+// checkPortsFiles refuses a file of `poplin site add` that no Project uses, because it is what closes the port of a site.
+func (c *projectChecker) checkPortsFiles(tree source.Tree, checked []*schema.Project) {
 	if c.found.Errors() > 0 {
 		return
 	}
 
-	listed := map[string]bool{}
-	for _, p := range all {
-		for _, name := range p.Files {
-			listed[path.Join(p.Path, name)] = true
-		}
-	}
-
-	for _, name := range c.findPortsFiles(treeDir) {
+	for _, name := range c.findPortsFiles(tree.Resolved) {
 		isRead := slices.ContainsFunc(c.model.Files, func(f deployer.ModelFile) bool { return f.File == name })
-		if isRead || listed[path.Join(c.project.Path, name)] {
+		listsIt := func(p *schema.Project) bool {
+			return slices.ContainsFunc(p.Files, func(file string) bool { return path.Join(p.Path, file) == path.Join(c.project.Path, name) })
+		}
+
+		// `site add` checks only one of the Projects that share a directory.
+		if isRead || slices.ContainsFunc(checked, listsIt) || slices.ContainsFunc(ProjectsOf(tree.Files), listsIt) {
 			continue
 		}
 
-		c.warn(c.field("spec.files"), "without %s, hosts may publish a port past the proxy; add the file to spec.files, or delete it", name)
+		c.refuse(c.field("spec.files"), "without %s, hosts may publish a port past the proxy; add the file to spec.files, or delete it", name)
 	}
 }
 

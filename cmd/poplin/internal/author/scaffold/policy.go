@@ -68,10 +68,15 @@ func (w *siteWriter) addPolicy() error {
 		return nil
 	}
 
+	shared := lists.Without(w.outline.ExternalNetworks, []string{"poplin"})
+	if open := lists.Without(shared, w.SharedNetworks); len(open) > 0 {
+		return fmt.Errorf("other containers on the external Docker network %q would reach the project past the proxy and its passwords; "+
+			"remove that network from the compose file, or add --share-network %[1]s", open[0])
+	}
+
 	w.note("Only the proxies and its own pods reach the project. To admit others, edit or delete %s.", filepath.Join(w.Dir, file))
-	if shared := lists.Without(w.outline.ExternalNetworks, []string{"poplin"}); len(shared) > 0 {
-		w.note("Warning: other containers on the Docker network %s reach it past that policy; remove the network unless you need that",
-			quoteAll(shared))
+	if len(shared) > 0 {
+		w.note("Warning: other containers on the Docker network %s reach it past that policy", quoteAll(shared))
 	}
 	if mode := w.config.PolicyMode(); mode != schema.PolicyEnforce {
 		w.note("Warning: that has no effect while the Cluster's networkPolicy is %s", mode)

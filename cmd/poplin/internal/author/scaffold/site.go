@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
@@ -35,6 +36,8 @@ type Site struct {
 	Port                   uint16
 	// Publish has the ports of the host that stay open to everybody, and the services that may use the host's network.
 	Publish []string
+	// SharedNetworks has the external networks of Docker that the project may join, although its policy does not hold there.
+	SharedNetworks []string
 
 	// Login is the destination of ssh for some node, or "". Sudo says that it is not root. Both are only for advice.
 	Login string
@@ -93,7 +96,8 @@ func (s Site) Add(ctx context.Context, dir string, out io.Writer) error {
 
 	steps := []func() error{
 		w.readCluster, func() error { return w.readInputs(ctx) },
-		w.checkOtherNames, func() error { return w.closePorts(ctx) }, w.openFirewall, w.addProject, w.addPolicy, w.addRoute,
+		w.checkOtherNames, func() error { return w.addIgnoredFiles(ctx) },
+		func() error { return w.closePorts(ctx) }, w.openFirewall, w.addProject, w.addPolicy, w.addRoute,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -114,6 +118,20 @@ func (w *siteWriter) readInputs(ctx context.Context) error {
 		err = errors.Join(w.chooseService(), w.checkHostNetwork())
 	}
 	return errors.Join(append(w.missing, err)...)
+}
+
+// addIgnoredFiles has hosts wait for the mounted files that git ignores.
+func (w *siteWriter) addIgnoredFiles(ctx context.Context) error {
+	dir, err := filepath.Abs(w.Dir)
+	if err != nil {
+		return err
+	}
+
+	for _, name := range lists.Without(compose.IgnoredFiles(ctx, dir, &w.project), slices.Concat(w.mounted, w.hostFiles)) {
+		w.hostFiles = append(w.hostFiles, name)
+		w.noteCopy(name, filepath.Join(w.Dir, w.project.Path, name))
+	}
+	return nil
 }
 
 // need records something that is missing.
