@@ -113,7 +113,7 @@ func TestWhichBypassesAreClosed(t *testing.T) {
 		"too many to compare": {append(tooMany, admin, www), false},
 	} {
 		config, diagnostics := newParser(t).Parse(filesOf(bypassTree(c.routes...)))
-		if config == nil || (len(config.Unsafe) > 0) != (len(c.routes) > 500 || name == "its own ranges") {
+		if config == nil || (len(config.Unsafe) > 0) != (len(c.routes) > 500) {
 			t.Fatalf("%s: %.500v", name, diagnostics)
 		}
 

@@ -19,6 +19,7 @@ func TestWeakerRestrictionIsAnError(t *testing.T) {
 		"wider ranges":           {desk, office, remedy},
 		"a deny list for ranges": {office, nginx + "denylist-source-range: 203.0.113.7", remedy},
 		"on purpose":             {password, office + ", " + remedy, ""},
+		"a name for the LAN":     {password, "poplin/source-ranges: 192.168.1.0/24", ""},
 		"the same ranges":        {office, office, ""},
 		"another network":        {office, "poplin/source-ranges: 203.0.113.0/24", ""},
 		"another login":          {password, nginx + "auth-url: http://other/", ""},

@@ -79,10 +79,15 @@ func (s *search) mayClose(b schema.RouteBypass, group shape, target string) bool
 }
 
 // HasWeakerRestriction reports whether the route of a bypass has only source ranges, where its guard has a login or a part of those
-// ranges. Two logins, or the ranges of two networks, cannot be ranked.
+// ranges. Two logins, or the ranges of two networks, cannot be ranked. Neither can a login and a private network: a name for the LAN
+// without the password of the public one is common.
 func HasWeakerRestriction(b schema.RouteBypass) bool {
 	own, guard := strictnessOf(b.Route), strictnessOf(b.Guard)
 	if own == admitsAll || own == admitsUsers || b.Guard.Refusal != "" {
+		return false
+	}
+
+	if guard == admitsUsers && own == admitsListed && allWithin(b.Route.Allow, schema.NonPublicRanges()) {
 		return false
 	}
 

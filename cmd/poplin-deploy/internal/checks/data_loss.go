@@ -127,8 +127,9 @@ func (c *DataChange) awaitsData(m inventory.Mount, own inventory.Project) bool {
 	return !m.ReadOnly && !m.IsRuntime() && !c.version.IsJob(m.Service) && !inventory.HasFiles(m.Dir, own.IsCommitted)
 }
 
-// CheckLayers refuses a new, empty mount at a path where the container that it replaces has written files.
-func (c *DataChange) CheckLayers(ctx context.Context, reader inventory.LayerReader, own inventory.Project) error {
+// CheckLayers refuses a new, empty mount at a path where the container that it replaces has written files. Unlike other data, these files
+// would be deleted, so mayBeEmpty alone does not give them up. It only lets a spent entry of the annotation count again.
+func (c *DataChange) CheckLayers(ctx context.Context, reader inventory.LayerReader, own inventory.Project, mayBeEmpty bool) error {
 	var losses []loss
 	for _, next := range c.next {
 		old := lists.First(c.own, func(old docker.Container) bool {
@@ -137,7 +138,8 @@ func (c *DataChange) CheckLayers(ctx context.Context, reader inventory.LayerRead
 		})
 
 		place := places.Container.Named(next.Service)
-		isGivenUp := c.givesUp(inventory.Mount{Mount: places.Mount{Service: next.Service, Place: place}})
+		isGivenUp := c.givesUp(inventory.Mount{Mount: places.Mount{Service: next.Service, Place: place}}) ||
+			(mayBeEmpty && c.version.Spec().LeaveBehind.Has(place))
 		if old.ID == "" || isGivenUp || slices.Contains(own.Jobs, next.Service) || !c.awaitsData(next, own) {
 			continue
 		}

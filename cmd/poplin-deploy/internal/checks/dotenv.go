@@ -23,10 +23,14 @@ var variableUse = text.Pattern(`\$(?:\$|\{?([A-Za-z_]\w*))`)
 func DotEnv(f *version.Files, history *state.History, own []docker.Container) error {
 	for _, file := range slices.Concat(f.ComposeFiles[:1], f.Inputs.Files) {
 		name := filepath.Join(filepath.Dir(file), ".env")
-		path := filepath.Join(f.Home, name)
+		source := f.FollowLink(name)
+		path := source
+		if !filepath.IsAbs(source) {
+			path = filepath.Join(f.Home, source)
+		}
 
-		_, isOnHost := f.HostFiles[name]
-		isFromGit := !isOnHost && (f.IsCommitted(name) || slices.Contains(f.Preview.Deleted, name))
+		_, isOnHost := f.HostFiles[source]
+		isFromGit := !isOnHost && (f.IsCommitted(source) || slices.Contains(f.Preview.Deleted, source))
 		if isFromGit || !filepath.IsLocal(name) || !inventory.CanWrite(own, path) {
 			continue
 		}
@@ -49,6 +53,7 @@ func changedIn(f *version.Files, name string, history *state.History) string {
 
 	// Of the .env of an included project, only a digest is saved.
 	if name != filepath.Join(f.Base(), ".env") {
+		name = f.FollowLink(name)
 		if last, isKnown := history.HostFiles[name]; isKnown && len(used) > 0 && last != state.Digest(string(f.HostFiles[name])) {
 			return "a variable"
 		}

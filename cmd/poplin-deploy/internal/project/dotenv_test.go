@@ -34,3 +34,18 @@ func TestContainerDoesNotDecideTheVariables(t *testing.T) {
 		f.deploy(project, "")
 	})
 }
+
+func TestContainerDoesNotDecideTheVariablesThroughALink(t *testing.T) {
+	const project = "{app: {image: a, labels: {tag: '${TAG:-1}'}, volumes: [{type: bind, source: ./config, target: /config}]}}"
+
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.links = map[string]string{".env": "config/env"}
+		env := filepath.Join(f.dir().Path, "config/env")
+		f.write(env, "TAG=1")
+		f.deploy(project, "")
+		f.containers[0].Mounts[0].Source = filepath.Dir(env)
+
+		f.write(env, "TAG=2")
+		f.refuses(project, state.Request{}, "TAG has changed")
+	})
+}

@@ -30,6 +30,7 @@ func TestNewMountHidesNoFilesOfTheContainer(t *testing.T) {
 		f.layer = append(f.layer, "/data/rows")
 		f.refuses(mounting("db", "./data"), state.Request{}, "without the files that its container has in /data")
 		f.refuses(mounting("db", "new"), state.Request{}, "without the files that its container has in /data")
+		f.refuses(mounting("db", "new"), state.Request{Empty: true}, "without the files that its container has in /data")
 
 		f.write(filepath.Join(f.dir().Path, "data/rows"), "a copy")
 		passes(mounting("db", "./data"))

@@ -117,8 +117,8 @@ func (p *Project) claimData(
 	own := p.recall()
 
 	result, err := change.Check(own, mayBeEmpty)
-	if err == nil && !mayBeEmpty {
-		err = change.CheckLayers(ctx, p.host.Docker, own)
+	if err == nil {
+		err = change.CheckLayers(ctx, p.host.Docker, own, mayBeEmpty)
 	}
 	if err != nil {
 		return result, err

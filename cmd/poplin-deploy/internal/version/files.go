@@ -52,6 +52,18 @@ func (f *Files) DotEnv() []byte {
 	return content
 }
 
+// FollowLink returns the target of a committed link, which may be absolute. For any other file, it returns the name.
+func (f *Files) FollowLink(name string) string {
+	target, err := os.Readlink(filepath.Join(f.WorkDir(), name))
+	switch {
+	case err != nil:
+		return name
+	case filepath.IsAbs(target):
+		return target
+	}
+	return filepath.Join(filepath.Dir(name), target)
+}
+
 // Decrypted returns the content of a private file of the target.
 func (f *Files) Decrypted(name string) ([]byte, error) {
 	return os.ReadFile(filepath.Join(f.Entry(state.DecryptedDir), f.Target.Files[name].ID))

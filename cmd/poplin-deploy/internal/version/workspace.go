@@ -99,13 +99,7 @@ func (w *Workspace) AddEnvFiles(home files.Dir) (err error) {
 
 // addHostFile copies a file if the host has its own version, or has decrypted it.
 func (w *Workspace) addHostFile(name string, kept []string) error {
-	if target, err := os.Readlink(filepath.Join(w.WorkDir(), name)); err == nil { // a committed link
-		if !filepath.IsAbs(target) {
-			target = filepath.Join(filepath.Dir(name), target)
-		}
-		name = target
-	}
-
+	name = w.FollowLink(name)
 	if filepath.IsAbs(name) {
 		content, _ := os.ReadFile(name) // compose reads it from there, and reports the errors
 		w.Secrets.Add(content)

@@ -80,6 +80,10 @@ func (f *clientFlags) rekey(c *cobra.Command, args []string) error {
 		return err
 	}
 
+	if f.request.PublicKey == pod.ClientKey {
+		return fmt.Errorf("--public-key is the key that %s has already", pod.Meta.Name)
+	}
+
 	formerKey, name := []byte(pod.ClientKey), pod.Place.File
 	var edited []byte
 	for i, file := range files {

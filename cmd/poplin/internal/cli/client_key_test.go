@@ -37,7 +37,9 @@ func TestClientRekeyChangesOnlyTheKey(t *testing.T) {
 	addClient(t, dir, "ada", "--label", "team=dev", "--public-key", keyOfClient)
 	before := read()
 
-	for _, args := range [][]string{{"bob"}, {"web"}, {"ada", "--public-key", "short"}, {"ada", "--file", os.DevNull}} {
+	for _, args := range [][]string{
+		{"bob"}, {"web"}, {"ada", "--public-key", "short"}, {"ada", "--public-key", keyOfClient}, {"ada", "--file", os.DevNull},
+	} {
 		if code, _, _ := command(t, append(append([]string{"client", "rekey"}, args...), dir)...); code == exit.Done || read() != before {
 			t.Fatalf("%q: code %d\n%s", args, code, read())
 		}
