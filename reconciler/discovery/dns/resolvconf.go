@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -29,24 +30,55 @@ const (
 	directTimeout = time.Second
 )
 
+// Resolved has the settings of systemd-resolved.
+type Resolved interface {
+	// RequiresTLS reports whether the host demands DNS over TLS. With an error, it returns the last known setting.
+	RequiresTLS() (bool, error)
+}
+
+// mayBypassResolved reports whether the default servers of systemd-resolved may get queries in clear text.
+// They may not while its settings are unknown, as during its restart.
+func (s *Settings) mayBypassResolved() bool {
+	if s.Resolved == nil {
+		return true
+	}
+
+	isRequired, err := s.Resolved.RequiresTLS()
+	return err == nil && !isRequired
+}
+
 // upstreams returns the configured upstreams, or those of the host.
 func (s *Settings) upstreams() ([]netip.AddrPort, error) {
 	if len(s.Upstreams) > 0 {
 		return slices.Clone(s.Upstreams), nil
 	}
 
-	list, err := nameservers(cmp.Or(s.ResolvConf, "/etc/resolv.conf"))
+	// A host may link resolv.conf to the default servers, and still use TLS through NSS.
+	path := cmp.Or(s.ResolvConf, "/etc/resolv.conf")
+	if s.Resolved != nil && isSameFile(path, resolvedConf) {
+		if isRequired, _ := s.Resolved.RequiresTLS(); isRequired {
+			return []netip.AddrPort{resolvedStub}, nil
+		}
+	}
+
+	list, err := nameservers(path)
 	if !slices.ContainsFunc(list, isResolved) {
 		return list, err
 	}
 
 	// If this server is among the default servers of systemd-resolved, queries would loop.
 	defaults, err := nameservers(cmp.Or(s.ResolvedConf, resolvedConf))
-	if s.ResolvedConf != "" || slices.ContainsFunc(defaults, s.listensOn) {
+	if s.ResolvedConf != "" || (slices.ContainsFunc(defaults, s.listensOn) && s.mayBypassResolved()) {
 		return defaults, err
 	}
 
 	return list, nil
+}
+
+func isSameFile(a, b string) bool {
+	first, _ := os.Stat(a)
+	second, _ := os.Stat(b)
+	return os.SameFile(first, second) // false if one is missing
 }
 
 func (s *Settings) listensOn(a netip.AddrPort) bool { return slices.Contains(s.Addresses, a) }
@@ -80,7 +112,7 @@ func nameservers(path string) ([]netip.AddrPort, error) {
 }
 
 // exchangeWithResolved is exchange for systemd-resolved, without the behaviour that suits only the host.
-func exchangeWithResolved(ctx context.Context, to netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
+func (s *Settings) exchangeWithResolved(ctx context.Context, to netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
 	q := query.Question[0]
 	singleLabel := dns.CountLabel(q.Name) == 1 && (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA)
 
@@ -98,7 +130,7 @@ func exchangeWithResolved(ctx context.Context, to netip.AddrPort, query *dns.Msg
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		// It turns its stub off if the port is taken, and still serves the host through NSS.
-		return askDefaultServers(ctx, query)
+		return s.askDefaultServers(ctx, query)
 	case err != nil:
 		return nil, err
 	case singleLabel && !isAnswer(answer), dns.IsSubDomain("local.", q.Name) && answer.Rcode == dns.RcodeRefused:
@@ -109,7 +141,7 @@ func exchangeWithResolved(ctx context.Context, to netip.AddrPort, query *dns.Msg
 		ctx, cancel := context.WithTimeout(ctx, directTimeout)
 		defer cancel()
 
-		if direct, err := askDefaultServers(ctx, query); err == nil && hasAnswer(direct, q.Qtype) {
+		if direct, err := s.askDefaultServers(ctx, query); err == nil && hasAnswer(direct, q.Qtype) {
 			return direct, nil
 		}
 	}
@@ -118,7 +150,11 @@ func exchangeWithResolved(ctx context.Context, to netip.AddrPort, query *dns.Msg
 }
 
 // askDefaultServers returns the first answer of the default servers of systemd-resolved.
-func askDefaultServers(ctx context.Context, query *dns.Msg) (*dns.Msg, error) {
+func (s *Settings) askDefaultServers(ctx context.Context, query *dns.Msg) (*dns.Msg, error) {
+	if !s.mayBypassResolved() {
+		return nil, errors.New("systemd-resolved does not answer, and its servers may require TLS")
+	}
+
 	servers, _ := nameservers(resolvedConf) // a missing file has none
 	for _, server := range servers {
 		ctx, cancel := context.WithTimeout(ctx, attemptInterval)

@@ -186,3 +186,58 @@ func TestSystemdResolvedWithoutStub(t *testing.T) {
 		t.Error(r)
 	}
 }
+
+// fakeResolved has fixed settings.
+type fakeResolved struct {
+	requiresTLS bool
+	err         error
+}
+
+func (r fakeResolved) RequiresTLS() (bool, error) { return r.requiresTLS, r.err }
+
+// TestDNSOverTLS checks each case in which the server would ask a default server of systemd-resolved.
+func TestDNSOverTLS(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	const defaults = "/run/systemd/resolve/resolv.conf"
+	must(t, "mkdir -p /run/systemd/resolve")
+	must(t, "ln -s "+defaults+" /run/uplink.conf")
+	writeFile(t, "/run/stub.conf", "nameserver 127.0.0.53\n")
+
+	check := func(name, resolvConf string, resolved fakeResolved, wantsDirect bool) {
+		t.Run(name, func(t *testing.T) {
+			direct := newUpstreamAt(t, port53("127.0.0.2"), address(60))
+			_, at := startServer(t, zoneOf(), dns.Settings{
+				Addresses: []netip.AddrPort{port53("127.0.0.10")}, ResolvConf: resolvConf, Resolved: resolved,
+			})
+
+			ask(t, "udp", at, "host.example.", wire.TypeA)
+			if n := direct.queries.Load(); (n > 0) != wantsDirect {
+				t.Errorf("%d queries in clear text", n)
+			}
+		})
+	}
+
+	strict, stopped := fakeResolved{requiresTLS: true}, fakeResolved{err: os.ErrClosed}
+	writeFile(t, defaults, "nameserver 127.0.0.2\n")
+	check("no stub", "/run/stub.conf", strict, false)
+	check("no stub, without TLS", "/run/stub.conf", fakeResolved{}, true)
+	check("restart", "/run/stub.conf", stopped, false)
+	check("link to the default servers", "/run/uplink.conf", strict, false)
+	check("link, unknown settings", "/run/uplink.conf", stopped, true)
+
+	newUpstreamAt(t, port53("127.0.0.53"), func(network string, m *wire.Msg) *wire.Msg {
+		r := address(60)(network, m)
+		if m.Question[0].Qtype == wire.TypeA {
+			r.Authoritative = true
+			r.Answer[0].(*wire.A).A = net.IPv4(127, 0, 1, 1)
+		}
+		return r
+	})
+	check("loopback address", "/run/stub.conf", strict, false)
+
+	writeFile(t, defaults, "nameserver 127.0.0.10\nnameserver 127.0.0.2\n")
+	check("own server", "/run/stub.conf", strict, false)
+}

@@ -63,6 +63,8 @@ type Settings struct {
 	Upstreams    []netip.AddrPort
 	ResolvConf   string
 	ResolvedConf string
+	// Resolved says whether the server may bypass systemd-resolved. If it is nil, the server may.
+	Resolved Resolved
 	// IsAuthoritative says that the server has no upstreams, and refuses names outside of its zone.
 	IsAuthoritative bool
 	// Rate is the number of queries that a client may send per second; 0 means

@@ -98,7 +98,7 @@ func (s *Server) ask(ctx context.Context, u *upstream, q question) *dns.Msg {
 
 	send := exchange
 	if isResolved(u.Address) {
-		send = exchangeWithResolved
+		send = s.settings.Load().exchangeWithResolved
 	}
 
 	start := time.Now()

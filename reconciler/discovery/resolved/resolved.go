@@ -67,6 +67,8 @@ type Client struct {
 	err      error
 	failures int // consecutive
 
+	tls tlsMode
+
 	// Used only by the goroutine of Run.
 	conn    bus
 	applied Link

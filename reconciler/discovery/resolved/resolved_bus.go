@@ -50,6 +50,12 @@ func (b *resolvedBus) call(ctx context.Context, method string, args ...any) erro
 	return callError(b.manager.CallWithContext(ctx, resolvedManager+method, dbus.FlagNoAutoStart, args...).Err)
 }
 
+// getProperty stores a property of the interface Manager or Link in value.
+func getProperty(ctx context.Context, object dbus.BusObject, iface, name string, value any) error {
+	call := object.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, resolvedName+"."+iface, name)
+	return callError(call.Store(value))
+}
+
 // callError returns errNotRunning if that is the cause of a call's error.
 func callError(err error) error {
 	if isBusError(err, "NameHasNoOwner") || isBusError(err, "ServiceUnknown") {
@@ -119,9 +125,8 @@ func (b *resolvedBus) CheckLink(ctx context.Context, index int, servers []netip.
 	var list []busServer
 	link := b.conn.Object(resolvedName, path)
 	for name, value := range map[string]any{"ScopesMask": &scopes, "Domains": &domains, "DNS": &list} {
-		call := link.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, resolvedName+".Link", name)
-		if err := call.Store(value); err != nil {
-			return fmt.Errorf("property %s: %w", name, callError(err))
+		if err := getProperty(ctx, link, "Link", name, value); err != nil {
+			return fmt.Errorf("property %s: %w", name, err)
 		}
 	}
 

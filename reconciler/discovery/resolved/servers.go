@@ -9,6 +9,12 @@ import (
 	"github.com/godbus/dbus/v5"
 )
 
+// managerServer is an element of the manager's property DNS, a(iiay).
+type managerServer struct {
+	Link, Family int32
+	Address      []byte
+}
+
 // Servers returns the DNS servers of systemd-resolved, including those that serve only the domains
 // of a link and are therefore in no resolv.conf. It returns none if systemd-resolved does not run.
 func Servers(ctx context.Context) ([]netip.Addr, error) {
@@ -18,13 +24,9 @@ func Servers(ctx context.Context) ([]netip.Addr, error) {
 	}
 	defer conn.Close()
 
-	var list []struct { // a(iiay)
-		Link, Family int32
-		Address      []byte
-	}
-	call := conn.Object(resolvedName, resolvedPath).
-		CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, resolvedName+".Manager", "DNS")
-	if err := callError(call.Store(&list)); err != nil && !errors.Is(err, errNotRunning) {
+	var list []managerServer
+	err = getProperty(ctx, conn.Object(resolvedName, resolvedPath), "Manager", "DNS", &list)
+	if err != nil && !errors.Is(err, errNotRunning) {
 		return nil, fmt.Errorf("servers of systemd-resolved: %w", err)
 	}
 

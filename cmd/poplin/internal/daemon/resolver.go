@@ -98,7 +98,9 @@ func (r *resolver) Problems(snap round.Snapshot) []record.Problem {
 // the server listens on a new address before pods use it.
 func (r *resolver) configure(c *schema.Cluster, result round.Result) {
 	if c.DNS.Enabled {
-		r.server.Configure(dnsSettings(c, result, r.rate))
+		settings := dnsSettings(c, result, r.rate)
+		settings.Resolved = r.resolved
+		r.server.Configure(settings)
 	} else {
 		r.server.Configure(dns.Settings{Rate: r.rate})
 	}
