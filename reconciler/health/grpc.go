@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
+	"syscall"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -31,7 +34,7 @@ const (
 	grpcNeedsLogin    = "16"
 )
 
-// checkGRPC runs a gRPC probe. A server that cannot be asked passes with its open port.
+// checkGRPC runs a gRPC probe. A server that answers but cannot be asked passes: it may lack the call, or need TLS or a login.
 func (h *host) checkGRPC(ctx context.Context, pod Pod, p schema.Probe) error {
 	at, err := address(pod, p.TCP.Host, p.TCP.Port)
 	if err != nil {
@@ -58,7 +61,7 @@ func (h *host) checkGRPC(ctx context.Context, pod Pod, p schema.Probe) error {
 
 	response, err := transport.RoundTrip(request)
 	if err != nil {
-		return ctx.Err() // nil if the server has refused HTTP/2 without TLS
+		return cmp.Or(ctx.Err(), h.checkAnswers(ctx, pod, at))
 	}
 	defer response.Body.Close()
 
@@ -76,6 +79,23 @@ func (h *host) checkGRPC(ctx context.Context, pod Pod, p schema.Probe) error {
 		return h.checkGRPC(ctx, pod, p)
 	}
 	return readHealth(response, body)
+}
+
+// checkAnswers examines a server that has refused HTTP/2 without TLS. A server that needs TLS closes such a connection
+// just as a broken one does, but only the broken one also closes a handshake without an answer.
+func (h *host) checkAnswers(ctx context.Context, pod Pod, at netip.AddrPort) error {
+	conn, err := h.connect(ctx, pod, at)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	// Any certificate and any alert is an answer, and no data follows.
+	err = tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}).HandshakeContext(ctx)
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+		return errors.New("the server closes connections without an answer")
+	}
+	return nil
 }
 
 func healthRequest(service string) *bytes.Reader {

@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -47,6 +48,15 @@ func TestGRPC(t *testing.T) {
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 
+	secure := httptest.NewTLSServer(http.NotFoundHandler())
+	defer secure.Close()
+
+	// A forwarder behaves like this while its server is down.
+	closing := httptest.NewUnstartedServer(nil)
+	closing.Config.ConnState = func(c net.Conn, _ http.ConnState) { c.Close() }
+	closing.Start()
+	defer closing.Close()
+
 	for _, test := range []struct {
 		server        *httptest.Server
 		service, want string
@@ -57,6 +67,8 @@ func TestGRPC(t *testing.T) {
 		{server, "none", ""},
 		{server, "mistyped", "the server says that it is not serving"},
 		{plain, "no gRPC", ""},
+		{secure, "needs TLS", ""},
+		{closing, "closes", "the server closes connections without an answer"},
 		{server, "hang", "context canceled"},
 	} {
 		at := netip.MustParseAddrPort(test.server.Listener.Addr().String())
