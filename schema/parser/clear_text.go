@@ -11,9 +11,10 @@ import (
 
 // clearTextRule finds nodes that would exchange the packets of pods over the internet without encryption, although the
 // Cluster has not chosen that. The default backend stays, because a change would interrupt a running cluster.
+// One public node is enough, because the others send to its public address.
 func (c *nodeChecker) clearTextRule() {
 	const maxNames = 3
-	if c.clusterDoc.namesBackend {
+	if c.clusterDoc.namesBackend || len(c.nodes) < 2 {
 		return
 	}
 
@@ -23,11 +24,11 @@ func (c *nodeChecker) clearTextRule() {
 			names = append(names, doc.meta.Name.Name)
 		}
 	}
-	if len(names) < 2 {
+	if len(names) == 0 {
 		return
 	}
 
-	c.flagUnsafe(c.clusterDoc, "/metadata/name", "the nodes %s reach each other by public addresses, and the default backend does not "+
+	c.flagUnsafe(c.clusterDoc, "/metadata/name", "nodes reach %s at public addresses, and the default backend does not "+
 		"encrypt the traffic of pods; set spec.overlay.backend to wireguard, or to vxlan to accept clear text",
 		strings.Join(text.Shorten(names, maxNames), ", "))
 }

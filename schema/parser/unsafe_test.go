@@ -72,13 +72,15 @@ func TestUnsafeDocuments(t *testing.T) {
 	}
 
 	for name, test := range map[string]struct{ cluster, documents, want string }{
-		"public addresses":        {"", public, "the nodes a, b reach each other by public addresses"},
+		"public addresses":        {"", public, "nodes reach a, b at public addresses"},
 		"public, with vxlan":      {"overlay: {backend: vxlan}", public, ""},
 		"public, with a port":     {"overlay: {port: 4789}", public, "set spec.overlay.backend to wireguard, or to vxlan"},
 		"public behind NAT":       {"", pair("addresses: [10.0.0.1], advertise: 203.0.113.1", "addresses: [203.0.113.2]"), "public"},
 		"public second family":    {"", dual, ""},
 		"public tunnel family":    {"overlay: {underlayFamily: ipv6}", dual, "public"},
 		"one public node":         {"", nodeText("a", "addresses: [203.0.113.1]"), ""},
+		"public beside private":   {"", pair("addresses: [10.0.0.1]", "addresses: [203.0.113.2]"), "nodes reach b at public addresses"},
+		"public second address":   {"", pair("addresses: [10.0.0.1]", `addresses: [10.0.0.2, "2a01:4f8::2"]`), ""},
 		"addresses of a VPN":      {"", pair("addresses: [100.64.0.1]", "addresses: [100.64.0.2]"), ""},
 		"addresses of examples":   {"", pair(`addresses: ["2001:db8::1"]`, `addresses: ["2001:db8::2"]`), ""},
 		"foreign policy":          {"", ciliumPolicy, "add CiliumNetworkPolicy.cilium.io to spec.ignoreKinds"},
