@@ -40,13 +40,17 @@ func (k *Keys) Next() string {
 	return publicOf(k.next)
 }
 
-// Prepare generates the next key. It keeps one that exists, because that may be on its way through a review.
+// Prepare generates the next key. It never repeats an earlier one, which may have been stolen since.
+// That one is retired: it may be on its way through a review, and Revert then finds it.
 func (k *Keys) Prepare() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
 	if k.next != nil {
-		return nil
+		k.retire(k.next)
+		if err := k.saveRetired(); err != nil {
+			return fmt.Errorf("former WireGuard keys: %w", err)
+		}
 	}
 
 	if k.unsaved {

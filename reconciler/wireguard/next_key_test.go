@@ -50,8 +50,8 @@ func TestNextKey(t *testing.T) {
 	first, next := k.Public(), k.Next()
 
 	k = mustOpenKeys(t, dir)
-	if err := k.Prepare(); err != nil || k.Public() != first || k.Next() != next || next == "" {
-		t.Fatalf("after a restart: %q, next %q, %v", k.Public(), k.Next(), err)
+	if k.Public() != first || k.Next() != next || next == "" {
+		t.Fatalf("after a restart: %q, next %q", k.Public(), k.Next())
 	}
 	saved, _ := os.ReadFile(durable.NextKey.In(dir))
 
@@ -102,5 +102,24 @@ func TestCompatibleStateVersion5(t *testing.T) {
 	k := mustOpenKeys(t, "../../cmd/poplin/internal/compat/testdata/state-5")
 	if got := k.retiredKeys(); len(got) != 1 || got[0][0] != 0x48 {
 		t.Errorf("former keys: %x", got)
+	}
+}
+
+func TestPrepareReplacesTheNextKey(t *testing.T) {
+	dir, now := t.TempDir(), time.Now()
+	k := mustOpenKeys(t, dir)
+	if err := errors.Join(k.Ensure(), k.Prepare()); err != nil {
+		t.Fatal(err)
+	}
+
+	earlier := k.Next()
+	if err := k.Prepare(); err != nil || k.Next() == earlier || len(k.Private(now)) != 2 {
+		t.Fatalf("the next key is %q after %q, of %d in use: %v", k.Next(), earlier, len(k.Private(now)), err)
+	}
+
+	// The earlier key was on its way through a review.
+	k = mustOpenKeys(t, dir)
+	if changed, err := k.Revert(earlier, now); err != nil || !changed || k.Public() != earlier {
+		t.Errorf("after its commit: %q, want %q: %v", k.Public(), earlier, err)
 	}
 }

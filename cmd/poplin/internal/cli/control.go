@@ -177,8 +177,8 @@ func newRekeyCommand() *cobra.Command {
 	c.Long = `Replace the WireGuard key of this node. The other nodes receive the new public
 key within a second. Packets are delayed or retransmitted until then.
 
-With spec.gossip.nodeKeys, the command only prints the next key, and the same
-one each time. The node switches when its Node document has it as publicKey,
+With spec.gossip.nodeKeys, the command only prints the next key, a new one
+each time. The node switches when its Node document has it as publicKey,
 and back if that commit is reverted. The command refuses if the commit would
 have to travel through the tunnels that it changes.
 
