@@ -70,7 +70,10 @@ func Enroll(h Host) (Enrollment, error) {
 		return Enrollment{}, err
 	}
 
-	e.warnOfOtherHost(h, key)
+	if err := e.checkOtherHost(h, key); err != nil {
+		return Enrollment{}, err
+	}
+
 	e.Node.PublicKey = key
 	return e, nil
 }
@@ -100,24 +103,34 @@ func Join(h Host) (e Enrollment, err error) {
 	return e, nil
 }
 
-// warnOfOtherHost warns if the Node that is about to get a key seems to be that of another host.
-func (e *Enrollment) warnOfOtherHost(h Host, key string) {
+// checkOtherHost refuses to give a key to a Node that has another key and none of the host's addresses.
+// One difference alone is a warning: a host that was installed again has a new key, and a Node may list a second link.
+func (e *Enrollment) checkOtherHost(h Host, key string) error {
 	n := h.Config.Node(h.Node)
-	if n == nil || n.PublicKey == key || (n.PublicKey == "" && h.Addresses == nil) {
-		return
+	if n == nil || n.PublicKey == key {
+		return nil
+	}
+
+	hasOtherAddress := false
+	if h.Addresses != nil {
+		own, err := h.Addresses()
+		hasOtherAddress = err == nil && !slices.ContainsFunc(n.Addresses, func(a netip.Addr) bool { return slices.Contains(own, a) })
 	}
 
 	difference := "another key"
-	if n.PublicKey == "" {
-		own, err := h.Addresses()
-		if err != nil || slices.ContainsFunc(n.Addresses, func(a netip.Addr) bool { return slices.Contains(own, a) }) {
-			return
-		}
+	switch {
+	case n.PublicKey != "" && hasOtherAddress:
+		return fmt.Errorf("the Node %s at %s has the key of another host; choose another name with --node, or if this host replaces "+
+			"that one, commit `publicKey: %s` there; restore that file if your shell has emptied it", h.Node, n.Place, key)
+	case hasOtherAddress:
 		difference = "another address"
+	case n.PublicKey == "":
+		return nil
 	}
 
 	e.Warnings = append(e.Warnings, fmt.Sprintf("Node %s at %s already exists, with %s than this host: committing this output revokes "+
 		"the host that runs as %[1]s now; unless this host replaces it, choose another name with --node", h.Node, n.Place, difference))
+	return nil
 }
 
 // ensureKey returns the key to commit: the current one, unless the Node has the next one already.

@@ -189,10 +189,20 @@ func TestEnrollPinsNoLease(t *testing.T) {
 func TestEnrollKeepsEndpoint(t *testing.T) {
 	for _, advertise := range []string{`"home.example.net"`, `"home.example.net:4500"`, `"[2001:db8::9]:4500"`, `"203.0.113.7"`} {
 		h := newHost(t, meshWith("addresses: [192.168.1.10], advertise: "+advertise))
+		h.Addresses = func() ([]netip.Addr, error) { return h.Config.Node("vps").Addresses, nil }
 		h.Node = "vps"
 
 		if text := enroll(t, h); !strings.Contains(text, "advertise: "+advertise) {
 			t.Errorf("%s:\n%s", advertise, text)
 		}
+	}
+}
+
+func TestEnrollRefusesTheNameOfAnotherHost(t *testing.T) {
+	const key = "publicKey: uB3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE="
+
+	e, err := Enroll(newHost(t, cluster+document("Node", "nas", `addresses: ["2001:db8::8"], `+key)))
+	if err == nil || !strings.Contains(err.Error(), "has the key of another host") {
+		t.Errorf("the Node gets the key %q: %v", e.Node.PublicKey, err)
 	}
 }
