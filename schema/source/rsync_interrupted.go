@@ -135,11 +135,25 @@ func (f *IncomingFile) checkUnfinished(root *os.Root, s *scan, name string) bool
 
 	if !exists || !isOpenForWriting(root, name) {
 		f.Documents = fingerprint(s.files)
-		f.IsLeft = exists
+		f.IsLeft = exists && staysBehind(root, name)
 	}
 
 	// rsync receives one file at a time, so a later document is from another writer.
 	return !slices.ContainsFunc(s.files, func(d document) bool { return time.Duration(d.stamp.ctime-f.Began) > overtakeMargin })
+}
+
+// staysBehind reports whether a temporary file that was just found closed is a leftover. An interrupted rsync that can
+// clean up closes its file before it removes it, so this waits for that. It runs once for each interruption.
+func staysBehind(root *os.Root, name string) bool {
+	const cleanupTime, step = 500 * time.Millisecond, 10 * time.Millisecond
+
+	for range cleanupTime / step {
+		time.Sleep(step)
+		if _, err := root.Lstat(name); err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // fingerprint returns a text that changes whenever a document is written, added or removed, but not with a boot.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -205,5 +206,28 @@ func TestStatusOfAnRsyncThatNobodyWaitsFor(t *testing.T) {
 	until(t, "the exit code of a syntax error", func() bool {
 		status, isZombie := zombieStatus(pid)
 		return isZombie && syscall.WaitStatus(status).ExitStatus() == 1
+	})
+}
+
+// An interrupted rsync closes its file, and then removes it. A scan between the two must not take the file for a leftover,
+// whose removal would mean that somebody has cleaned up.
+func TestTemporaryFileThatIsClosedAndThenRemoved(t *testing.T) {
+	root := t.TempDir()
+	put(t, root, halfRenamed)
+	const name = ".b.yaml.aB3x9Z"
+	write(t, "", root, name)
+
+	synctest.Test(t, func(t *testing.T) {
+		var tr transfers
+		tr.track(scanRoot(root), name)
+
+		removed := make(chan error)
+		time.AfterFunc(time.Millisecond, func() { removed <- os.Remove(filepath.Join(root, name)) })
+		isFirst := tr.interrupted(scanRoot(root))
+		must(t, <-removed)
+
+		if isLater := tr.interrupted(scanRoot(root)); !isFirst || !isLater {
+			t.Errorf("interrupted: at first %v, after the removal %v", isFirst, isLater)
+		}
 	})
 }
