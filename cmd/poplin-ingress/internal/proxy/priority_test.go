@@ -10,8 +10,8 @@ import (
 )
 
 // A download that gets nothing for the time of limits.stall is ended, so an urgent one must not take the whole connection.
+// The test is not parallel: each of its 2,000 round trips would wait behind the tests that hash passwords.
 func TestUrgentDownloadStarvesNoOther(t *testing.T) {
-	t.Parallel()
 	endless := startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) {
 		for piece := make([]byte, 1<<16); ; {
 			if _, err := w.Write(piece); err != nil {
