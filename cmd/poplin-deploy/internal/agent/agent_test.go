@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -105,7 +104,10 @@ func (h *host) answer(_ context.Context, r deploy.Report) (*deploy.Feed, error) 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	h.first = cmp.Or(h.first, &r)
+	if h.first == nil { // tests read it without the lock
+		h.first = &r
+	}
+
 	feed := h.feed
 	feed.Searches = map[schema.Name]deploy.Search{}
 	for _, s := range r.Projects {
@@ -124,7 +126,7 @@ func (h *host) answer(_ context.Context, r deploy.Report) (*deploy.Feed, error) 
 // want lets time pass, and checks the phase and the steps since the last call.
 func (h *host) want(after time.Duration, phase deploy.Phase, steps ...string) (status deploy.Status) {
 	h.t.Helper()
-	time.Sleep(after)
+	synctest.Sleep(after)
 	if all := h.Report().Projects; len(all) > 0 {
 		status = all[0]
 	}
