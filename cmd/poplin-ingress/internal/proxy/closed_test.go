@@ -76,15 +76,41 @@ func TestWebDAVDoesNotWriteToAClosedPath(t *testing.T) {
 	equal(t, "elsewhere", p.ask("MOVE /a", "www", "Destination: /b").StatusCode, http.StatusOK)
 }
 
-// ruleFor returns the index of the rule that gets a request.
-func (p *testProxy) ruleFor(host, target string) int {
+// The route for /admin/.. is that for /, but an application may read it as a path below /admin.
+func TestUncleanPathBelowAProtectedOneArrivesOnlyIfThatIsOpen(t *testing.T) {
+	t.Parallel()
+	services := usualServices(t)
+	admin, start := toApp("a", "/admin", withLogin), toApp("www", "/", "pathType: Exact")
+
+	for want, rules := range map[string][]rule{
+		"/":         {admin, start, toApp("", "/admin")},
+		"/admin/..": {admin, start, toApp("", "/admin", openPaths+"/")},
+	} {
+		equal(t, "the target", startProxy(t, parsedTable(t, services, rules...)).getInProcess("www", "/admin/..", "").Target, want)
+	}
+}
+
+// rulesFor returns the rules that decide on a request: that of its clean path, and that of the path as the application gets it.
+// The second one counts only if the proxy has passed an unclean path on.
+func (p *testProxy) rulesFor(rules []rule, host, target, got string) (found []rule) {
 	parsed, err := url.ParseRequestURI(target)
 	must(p.t, err)
 	path, _ := newCleanPath(parsed)
 
-	i, err := strconv.Atoi(strings.TrimPrefix(p.state.Load().routes.find(host, path.decoded).Document, "default/r"))
-	must(p.t, err)
-	return i
+	paths := []string{path.decoded}
+	if got == target && got != path.escaped {
+		unclean, _ := decodePath(got)
+		paths = append(paths, unclean)
+	}
+
+	for _, path := range paths {
+		if r := p.state.Load().routes.find(host, path); r != nil {
+			i, err := strconv.Atoi(strings.TrimPrefix(r.Document, "default/r"))
+			must(p.t, err)
+			found = append(found, rules[i])
+		}
+	}
+	return found
 }
 
 // With several hosts for one Service and all path types, a protected path is reached without its login only through a route
@@ -164,7 +190,7 @@ func TestLoginIsPassedOnlyWhereDocumentsSaySo(t *testing.T) {
 					closed++
 				case !protects.MatchString(path):
 					served++
-				case excuses(rules[p.ruleFor(host, target)], path):
+				case slices.ContainsFunc(p.rulesFor(rules, host, target, got), func(r rule) bool { return excuses(r, path) }):
 					excused++
 				default:
 					rt.Fatalf("%s%s arrives as %s; the rules are %q", host, target, got, rules)
