@@ -47,10 +47,7 @@ func (r *Route) commonTargets(guard *Route) (targets []string) {
 	all = slices.Concat(all, splice(r.image.examples, guard.image.examples), splice(guard.image.examples, r.image.examples))
 
 	// Another route may take the typical paths, and leave the ends or other spellings.
-	for _, example := range slices.Concat(guard.image.examples, r.image.examples) {
-		start := strings.TrimRight(example, anything)
-		all = append(all, strings.TrimSuffix(start, "/"), start)
-	}
+	all = append(all, startsOf(slices.Concat(guard.image.examples, r.image.examples))...)
 	for _, example := range guard.image.examples {
 		all = append(all, strings.ToUpper(example))
 	}
@@ -63,6 +60,15 @@ func (r *Route) commonTargets(guard *Route) (targets []string) {
 	return targets
 }
 
+// startsOf returns each example without its final wildcard, both with and without a final slash.
+func startsOf(examples []string) (all []string) {
+	for _, example := range examples {
+		start := strings.TrimRight(example, anything)
+		all = append(all, strings.TrimSuffix(start, "/"), start)
+	}
+	return all
+}
+
 // Sources returns paths that the route turns into a target. If it finds none for a target in the image, typical paths stand in.
 func (r *Route) Sources(target string) []string {
 	if !r.image.has(target) {
@@ -72,7 +78,10 @@ func (r *Route) Sources(target string) []string {
 		return []string{target}
 	}
 
-	paths := slices.DeleteFunc(r.candidates([]string{target}), func(path string) bool { return r.Target(path) != target })
+	// Another route may take /pub/*, and leave this one only /pub.
+	starts := slices.DeleteFunc(startsOf(r.paths.examples), func(path string) bool { return path == "" || !r.Matches(path) })
+
+	paths := slices.DeleteFunc(append(r.candidates([]string{target}), starts...), func(path string) bool { return r.Target(path) != target })
 	if len(paths) == 0 {
 		return r.paths.examples
 	}

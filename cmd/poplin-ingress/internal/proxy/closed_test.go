@@ -47,6 +47,8 @@ func TestOtherRoutesDoNotServeAProtectedPath(t *testing.T) {
 			map[string]string{"a/": "a/", "www/": "www/", "www/x": "www/x"}},
 		"a site beside a rewrite to all of it": {[]rule{toApp("a", "/"), toApp("a", "/p/(.*)", withLogin, "rewrite-target: /$1")},
 			map[string]string{"a/": "a/", "a/x": "a/x", "a/p/x": "401"}},
+		"open at a name with ranges": {[]rule{whole, toApp("lan", "/", withRange), toApp("lan", "/api")},
+			map[string]string{"lan/api/a": "lan/api/a", "lan/": "403", "a/api/a": "401"}},
 		"open at one of two protected names": {[]rule{whole, toApp("b", "/", withLogin), toApp("a", "/api")},
 			map[string]string{"a/api/a": "a/api/a", "b/api/a": "401"}},
 
@@ -60,6 +62,10 @@ func TestOtherRoutesDoNotServeAProtectedPath(t *testing.T) {
 
 		"below an exact path": {[]rule{toApp("a", "/"), toApp("a", "/metrics", withLogin, "pathType: Exact")},
 			map[string]string{"a/metrics/": "403", "a/metrics/a": "403", "a/metricsa": "a/metricsa"}},
+		"by a rewrite that has only its first path left": {
+			[]rule{toApp("a", "/admin", withLogin, "pathType: Exact"), toApp("a", "/pub", "rewrite-target: /admin/$1"),
+				toApp("a", "/pub/(.*)", "use-regex: true")},
+			map[string]string{"a/pub": "403", "a/pub/x": "a/pub/x"}},
 		"the rest of a segment": {
 			[]rule{toApp("a", "/"), toApp("a", "/wp-login-help"), toApp("a", "/wp-login", withLogin, "pathType: ImplementationSpecific")},
 			map[string]string{"a/wp-login.php": "403", "a/WP-Login.php": "403", "a/wp-login-help": "a/wp-login-help"}},
@@ -156,10 +162,12 @@ func TestLoginIsPassedOnlyWhereDocumentsSaySo(t *testing.T) {
 		return r
 	})
 
+	hasRanges := func(r rule) bool { return slices.Contains(r.annotations, ownRanges) }
+
 	// excuses reports whether a rule may send a path to the application without the login.
 	excuses := func(r rule, path string) bool {
 		prefix, isOpen := strings.CutPrefix(r.annotations[len(r.annotations)-1], openPaths)
-		return slices.Contains(r.annotations, ownRanges) || (isOpen && strings.HasPrefix(path, prefix))
+		return hasRanges(r) || (isOpen && strings.HasPrefix(path, prefix))
 	}
 
 	var excused, closed, served int
@@ -173,11 +181,15 @@ func TestLoginIsPassedOnlyWhereDocumentsSaySo(t *testing.T) {
 			rules = append(rules, g.rule)
 		}
 
-		// An open route of a guarded host is a deliberate exception if it takes a part of the protected paths.
-		rules = append(rules, slices.DeleteFunc(rapid.SliceOfN(open, 1, 4).Draw(rt, "open"), func(r rule) bool {
+		// An open route is a deliberate exception if it takes a part of the paths that its host protects, with a login or with ranges.
+		others := rapid.SliceOfN(open, 1, 4).Draw(rt, "open")
+		for _, r := range others {
 			isPart := g.rule.path == "/" || strings.HasPrefix(strings.ToLower(r.path), "/admin")
-			return isPart && slices.Contains(guarded, r.host)
-		})...)
+			isBesideRanges := !hasRanges(r) && slices.ContainsFunc(others, func(o rule) bool { return o.host == r.host && hasRanges(o) })
+			if !isPart || !(slices.Contains(guarded, r.host) || isBesideRanges) {
+				rules = append(rules, r)
+			}
+		}
 		p.SetTable(parsedTable(t, services, rules...))
 
 		for _, parts := range rapid.SliceOfN(rapid.SliceOfN(pieces, 1, 4), 30, 30).Draw(rt, "requests") {
