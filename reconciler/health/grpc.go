@@ -95,7 +95,7 @@ func (h *host) checkAnswers(ctx context.Context, pod Pod, at netip.AddrPort) err
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 		return errors.New("the server closes connections without an answer")
 	}
-	return nil
+	return ctx.Err()
 }
 
 func healthRequest(service string) *bytes.Reader {

@@ -79,3 +79,32 @@ func TestGRPC(t *testing.T) {
 		}
 	}
 }
+
+func TestGRPCFailsIfTheHandshakeHangs(t *testing.T) {
+	ctx, endProbe := context.WithCancel(t.Context())
+	defer endProbe()
+
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+
+	go func() {
+		if call, err := listener.Accept(); err == nil {
+			call.Close()
+		}
+		if handshake, err := listener.Accept(); err == nil {
+			defer handshake.Close()
+			handshake.Read(make([]byte, 1))
+			endProbe()
+			io.Copy(io.Discard, handshake)
+		}
+	}()
+
+	at := netip.MustParseAddrPort(listener.Addr().String())
+	probe := schema.Probe{TCP: &schema.TCPProbe{Host: at.Addr(), Port: at.Port()}, GRPC: new(schema.GRPCProbe)}
+	if err := new(host).probe(ctx, Pod{}, probe); err == nil {
+		t.Error("the probe has passed")
+	}
+}
