@@ -185,8 +185,9 @@ func TestLoginIsPassedOnlyWhereDocumentsSaySo(t *testing.T) {
 		others := rapid.SliceOfN(open, 1, 4).Draw(rt, "open")
 		for _, r := range others {
 			isPart := g.rule.path == "/" || strings.HasPrefix(strings.ToLower(r.path), "/admin")
-			isBesideRanges := !hasRanges(r) && slices.ContainsFunc(others, func(o rule) bool { return o.host == r.host && hasRanges(o) })
-			if !isPart || !(slices.Contains(guarded, r.host) || isBesideRanges) {
+			hasRangesForGuard := func(o rule) bool { return o.host == r.host && o.path == g.rule.path && hasRanges(o) }
+			isProtectedHost := slices.Contains(guarded, r.host) || (!hasRanges(r) && slices.ContainsFunc(others, hasRangesForGuard))
+			if !isPart || !isProtectedHost {
 				rules = append(rules, r)
 			}
 		}

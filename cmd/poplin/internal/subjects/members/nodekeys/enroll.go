@@ -105,6 +105,7 @@ func Join(h Host) (e Enrollment, err error) {
 
 // checkOtherHost refuses to give a key to a Node that has another key and none of the host's addresses.
 // One difference alone is a warning: a host that was installed again has a new key, and a Node may list a second link.
+// A Node of a mesh may have no addresses. Then only its key identifies the host, so another key is enough for the refusal.
 func (e *Enrollment) checkOtherHost(h Host, key string) error {
 	n := h.Config.Node(h.Node)
 	if n == nil || n.PublicKey == key {

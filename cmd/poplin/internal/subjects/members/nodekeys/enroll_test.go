@@ -201,8 +201,14 @@ func TestEnrollKeepsEndpoint(t *testing.T) {
 func TestEnrollRefusesTheNameOfAnotherHost(t *testing.T) {
 	const key = "publicKey: uB3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE="
 
-	e, err := Enroll(newHost(t, cluster+document("Node", "nas", `addresses: ["2001:db8::8"], `+key)))
-	if err == nil || !strings.Contains(err.Error(), "has the key of another host") {
-		t.Errorf("the Node gets the key %q: %v", e.Node.PublicKey, err)
+	for _, documents := range []string{
+		cluster + document("Node", "nas", `addresses: ["2001:db8::8"], `+key),
+		meshWith("addresses: [203.0.113.1], relay: true") + document("Node", "nas", key) +
+			document("Subnet", "nas", "node: nas, cidrs: [10.244.1.0/24]"),
+	} {
+		e, err := Enroll(newHost(t, documents))
+		if err == nil || !strings.Contains(err.Error(), "has the key of another host") {
+			t.Errorf("the Node gets the key %q: %v", e.Node.PublicKey, err)
+		}
 	}
 }
