@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // This file has the examples by which Bypasses compares routes. A target is a path as the backend gets it.
@@ -78,10 +79,13 @@ func (r *Route) Sources(target string) []string {
 		return []string{target}
 	}
 
-	// Another route may take /pub/*, and leave this one only /pub.
-	starts := slices.DeleteFunc(startsOf(r.paths.examples), func(path string) bool { return path == "" || !r.Matches(path) })
+	// Another route may take the typical paths. It leaves /pub if it has /pub/*, and /pub/ if it has exactly /pub.
+	rare := append(startsOf(r.paths.examples), strings.TrimSuffix(target, "/"), strings.TrimSuffix(target, "/")+"/")
+	rare = slices.DeleteFunc(rare, func(path string) bool { return path == "" || !r.Matches(path) })
 
-	paths := slices.DeleteFunc(append(r.candidates([]string{target}), starts...), func(path string) bool { return r.Target(path) != target })
+	paths := slices.DeleteFunc(lists.AppendNew(r.candidates([]string{target}), rare...), func(path string) bool {
+		return r.Target(path) != target
+	})
 	if len(paths) == 0 {
 		return r.paths.examples
 	}

@@ -66,6 +66,10 @@ func TestOtherRoutesDoNotServeAProtectedPath(t *testing.T) {
 			[]rule{toApp("a", "/admin", withLogin, "pathType: Exact"), toApp("a", "/pub", "rewrite-target: /admin/$1"),
 				toApp("a", "/pub/(.*)", "use-regex: true")},
 			map[string]string{"a/pub": "403", "a/pub/x": "a/pub/x"}},
+		"by a rewrite that only drops a slash": {
+			[]rule{toApp("*.test", "/", withLogin), toApp("a.test", "/admin", "pathType: Exact", "rewrite-target: /$1"),
+				toApp("a.test", "/(..)(.*)", "rewrite-target: /admin", "use-regex: true")},
+			map[string]string{"a.test/admin/": "403"}},
 		"the rest of a segment": {
 			[]rule{toApp("a", "/"), toApp("a", "/wp-login-help"), toApp("a", "/wp-login", withLogin, "pathType: ImplementationSpecific")},
 			map[string]string{"a/wp-login.php": "403", "a/WP-Login.php": "403", "a/wp-login-help": "a/wp-login-help"}},
