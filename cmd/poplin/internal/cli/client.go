@@ -188,15 +188,17 @@ func (f *clientFlags) writeNextSteps(w io.Writer, config *schema.Config, path st
 		display.Printf(w, "Note: a phone may look for %s only by mDNS; a spec.dns.domain such as cluster.internal avoids that\n", dns.Domain)
 	}
 
-	n := config.Node(node)
-	if a := n.Advertise.Addr(); a.IsPrivate() && n.AdvertiseName == "" && f.options.Endpoint == (clients.Endpoint{}) {
-		display.Printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
-	}
-
+	f.warnOfPrivateEndpoint(w, config.Node(node))
 	for _, s := range config.Services {
 		if s.Namespace == pod.Namespace && len(s.Selector) > 0 && pod.HasLabels(s.Selector) {
 			display.Printf(w, "Warning: Service %s selects these labels, and would send connections to the client\n", s.Meta.Name)
 		}
+	}
+}
+
+func (f *clientFlags) warnOfPrivateEndpoint(w io.Writer, n *schema.Node) {
+	if a := n.Advertise.Addr(); a.IsPrivate() && n.AdvertiseName == "" && f.options.Endpoint == (clients.Endpoint{}) {
+		display.Printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
 	}
 }
 

@@ -23,7 +23,8 @@ func newClientRekeyCommand() *cobra.Command {
 		Use:   "rekey [NAMESPACE/]NAME DIR",
 		Short: "Give a client a new key, and print its file",
 		Long: `Replace the key in the Pod of a WireGuard client, and print its new file. The
-client keeps its labels, and so its policies. The commit revokes the former key.`,
+client keeps its labels, and so its policies. The commit revokes the former key.
+Repeat --endpoint and --split-dns if the client was added with them.`,
 		Example: "  poplin client rekey ada --file ada-new.conf network",
 		Args:    nameAndDirectory,
 		RunE:    f.rekey,
@@ -119,6 +120,7 @@ func (f *clientFlags) rekey(c *cobra.Command, args []string) error {
 		return exit.With(exit.Runtime, err)
 	}
 	display.Printf(c.ErrOrStderr(), "Changed %s. Commit it to revoke the former key.\n", path)
+	f.warnOfPrivateEndpoint(c.ErrOrStderr(), config.Node(pod.NodeName))
 	return nil
 }
 

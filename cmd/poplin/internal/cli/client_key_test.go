@@ -56,3 +56,19 @@ func TestClientRekeyChangesOnlyTheKey(t *testing.T) {
 		t.Errorf("got:\n%swant:\n%s", read(), want)
 	}
 }
+
+func TestClientRekeyWarnsOfAPrivateEndpoint(t *testing.T) {
+	dir := clientTree(t, "10.244.1.0/24")
+	path := filepath.Join(dir, "all.yaml")
+	documents, err := os.ReadFile(path)
+	must(t, err)
+	must(t, os.WriteFile(path, []byte(strings.ReplaceAll(string(documents), "203.0.113.", "192.168.1.")), 0o644))
+	addClient(t, dir, "ada", "--endpoint", "vpn.example.com:4500")
+
+	for want, flags := range map[bool][]string{true: nil, false: {"--endpoint", "vpn.example.com:4500"}} {
+		code, _, errs := command(t, append([]string{"client", "rekey", "ada", dir}, flags...)...)
+		if code != exit.Done || strings.Contains(errs, "only in its private network") != want {
+			t.Errorf("%q: code %d: %s", flags, code, errs)
+		}
+	}
+}
