@@ -100,25 +100,24 @@ func TestUncleanPathBelowAProtectedOneArrivesOnlyIfThatIsOpen(t *testing.T) {
 	}
 }
 
-// rulesFor returns the rules that decide on a request: that of its clean path, and that of the path as the application gets it.
-// The second one counts only if the proxy has passed an unclean path on.
-func (p *testProxy) rulesFor(rules []rule, host, target, got string) (found []rule) {
-	parsed, err := url.ParseRequestURI(target)
-	must(p.t, err)
-	path, _ := newCleanPath(parsed)
-
-	paths := []string{path.decoded}
-	if got == target && got != path.escaped {
-		unclean, _ := decodePath(got)
-		paths = append(paths, unclean)
+// rulesFor returns the rules that decide on a request: its own, and the one without a rewrite for the path that has arrived.
+// What the second one opens is no secret at that host, whether a rewrite or an unclean path has led there.
+func (p *testProxy) rulesFor(rules []rule, host, target, got string) []rule {
+	ruleOf := func(r *route) rule {
+		i, err := strconv.Atoi(strings.TrimPrefix(r.Document, "default/r"))
+		must(p.t, err)
+		return rules[i]
 	}
 
-	for _, path := range paths {
-		if r := p.state.Load().routes.find(host, path); r != nil {
-			i, err := strconv.Atoi(strings.TrimPrefix(r.Document, "default/r"))
-			must(p.t, err)
-			found = append(found, rules[i])
-		}
+	parsed, err := url.ParseRequestURI(target)
+	must(p.t, err)
+	requested, _ := newCleanPath(parsed)
+	arrived, _ := decodePath(got)
+
+	routes := p.state.Load().routes
+	found := []rule{ruleOf(routes.find(host, requested.decoded))}
+	if direct := routes.find(host, arrived); direct != nil && !direct.rewrites() {
+		found = append(found, ruleOf(direct))
 	}
 	return found
 }
