@@ -37,7 +37,8 @@ const vrrp schema.Protocol = 112
 // wire sends first packets to the host, and sees which of them arrive or are forwarded.
 type wire struct {
 	packets  int
-	arrived  chan uint16 // source ports
+	peers    map[string]int // the index of each link's peer
+	arrived  chan uint16    // source ports
 	lastPort uint16
 }
 
@@ -73,8 +74,16 @@ func newWire(t *testing.T) *wire {
 	}
 	t.Cleanup(func() { unix.Close(fd) })
 
+	w := &wire{packets: fd, peers: map[string]int{}, arrived: make(chan uint16, 1<<16), lastPort: 1024}
+	for _, link := range testLinks {
+		peer, err := net.InterfaceByName("to-" + link)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.peers[link] = peer.Index
+	}
+
 	// A raw socket gets a packet after the hook input, whether or not a program listens.
-	w := &wire{packets: fd, arrived: make(chan uint16, 1<<16), lastPort: 1024}
 	for _, network := range []string{"ip4:tcp", "ip4:udp", "ip4:112", "ip6:tcp", "ip6:udp", "ip6:112"} {
 		conn, err := net.ListenIP(network, nil)
 		if err != nil {
@@ -192,12 +201,8 @@ func (w *wire) send(t interface{ Fatalf(string, ...any) }, p access.Packet) uint
 		binary.BigEndian.PutUint16(header[10:], checksum(header))
 	}
 
-	link, err := net.InterfaceByName("to-" + p.Link)
-	if err == nil {
-		at := &unix.SockaddrLinklayer{Ifindex: link.Index, Protocol: kind<<8 | kind>>8, Halen: 6, Addr: [8]byte{2, 0, 0, 0, 0, 1}}
-		err = unix.Sendto(w.packets, append(header, transport...), 0, at)
-	}
-	if err != nil {
+	at := &unix.SockaddrLinklayer{Ifindex: w.peers[p.Link], Protocol: kind<<8 | kind>>8, Halen: 6, Addr: [8]byte{2, 0, 0, 0, 0, 1}}
+	if err := unix.Sendto(w.packets, append(header, transport...), 0, at); err != nil {
 		t.Fatalf("send %+v: %v", p, err)
 	}
 	return w.lastPort

@@ -116,6 +116,14 @@ func (l *layout) addBaseChains(r access.Ruleset) {
 	// Without ports there are no single connections to cut. So each packet of the side that began is checked.
 	portless := ruleset.Join(lacksPorts(), protocolIsNot(access.AlwaysOpen...), isOriginal(), isNotExpected())
 
+	// Broadcast, multicast and anycast are checked only at input, or the guests of a bridge would lose theirs.
+	// Other packets are checked there again, because the host may have got their address after prerouting.
+	// An audit leaves those out, since it would count them twice.
+	checkAtInput := goTo(chainCheck)
+	if !r.Enforces() {
+		checkAtInput = ruleset.Join(destinationIsLocal(expr.CmpOpNeq), checkAtInput)
+	}
+
 	l.chains = append(l.chains,
 		chain{chainPrerouting, nftables.ChainHookPrerouting, beforeTranslation, []ruleset.Rule{
 			jump(chainCut),
@@ -123,11 +131,10 @@ func (l *layout) addBaseChains(r access.Ruleset) {
 			acceptKnown,
 			goTo(chainArrived),
 		}},
-		// Broadcast, multicast and anycast are checked only here, or the guests of a bridge would lose theirs.
 		chain{chainInput, nftables.ChainHookInput, afterFilters, []ruleset.Rule{
 			acceptKnown,
 			acceptTranslated,
-			ruleset.Join(destinationIsLocal(expr.CmpOpNeq), goTo(chainCheck)),
+			checkAtInput,
 		}},
 		// A neighbour with a route to a container would get around the published ports.
 		chain{chainForward, nftables.ChainHookForward, afterFilters, []ruleset.Rule{
