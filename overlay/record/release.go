@@ -9,7 +9,7 @@ import (
 
 // PreviousRelease is the oldest release that works with this build, as a peer or as the host that a laptop asks.
 // When you raise it, delete the code that only the former one needs. The comments of such code name that release.
-const PreviousRelease = "0.5.0"
+const PreviousRelease = "0.6.0"
 
 // IsTooOld reports whether a version of Poplin is before PreviousRelease. A build from source has no number, or
 // v0.0.0 with a suffix. Its age is unknown, so it passes.

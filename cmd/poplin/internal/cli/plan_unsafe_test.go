@@ -3,6 +3,8 @@ package cli
 import (
 	"os"
 	"testing"
+
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 const addForeignPolicy = "echo '{apiVersion: cilium.io/v2, kind: CiliumNetworkPolicy, metadata: {name: db}}' >network/cilium.yaml"
@@ -35,7 +37,8 @@ func TestRestrictionInMisnamedFileFailsValidateAndPlan(t *testing.T) {
 	expect(t, "validate network", 0)
 }
 
-const documentsOf050 = `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {
+// restrictedDocuments have restrictions that the previous release enforces, too.
+const restrictedDocuments = `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {
   podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}
 --- {apiVersion: v1, kind: Pod, metadata: {name: db, labels: {app: db}}, spec: {nodeName: a}}
 --- {apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {nodeName: a}}
@@ -48,23 +51,14 @@ const documentsOf050 = `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {
 
 func TestPlanOfUpgrade(t *testing.T) {
 	t.Chdir(t.TempDir())
-	must(t, os.WriteFile("all.yaml", []byte(documentsOf050), 0o644))
-	expect(t, "plan --upgrade .", 1,
-		"other uplinks no longer reach pods.*`guardedLinks: underlay` in the Cluster \\(all.yaml:1\\)",
-		"begin to enforce 1 NetworkPolicy document; `networkPolicy: audit`",
-		"default/web.*no longer.*default/db",
-		"only pods and nodes reach the Service default/internal.*aws-load-balancer-internal",
-		"default/ranged .* admits only its source ranges")
+	must(t, os.WriteFile("all.yaml", []byte(restrictedDocuments), 0o644))
+	expect(t, "plan --upgrade .", 0, "^No changes from release "+record.PreviousRelease+" to this release", "see the changelog")
 
 	for _, kind := range []string{"NetworkPolicy", "NetworkPolcy"} {
 		sh(t, "echo '{apiVersion: networking.k8s.io/v1, kind: "+kind+"}' >wrong.yaml")
-		expect(t, "plan --upgrade .", 3, "begin to enforce 1 NetworkPolicy document; `networkPolicy: \"off\"`")
+		expect(t, "plan --upgrade .", 3, "^error: ", "wrong.yaml")
 	}
 	sh(t, "rm wrong.yaml")
-
-	// These are the lines that the plan has named.
-	sh(t, `sed -i 's/^  podCIDRs/  guardedLinks: underlay, networkPolicy: audit,\n&/; s/^  annotations.*/  }}/' all.yaml`)
-	expect(t, "plan --upgrade .", 0, "^No changes from release 0.5.0 to this release")
 
 	expect(t, "plan --upgrade --base HEAD .", 2, "--upgrade needs only DIR")
 }

@@ -17,8 +17,6 @@ type Rules struct {
 	Errors func(*schema.Config, Published) schema.Diagnostics
 	// ComparePublished returns warnings about the ports that Projects publish. Only a plan in a clone has their files.
 	ComparePublished func(Projects) []api.Consequence
-	// Upgrade returns what closes when unchanged documents go from the previous release to this one.
-	Upgrade func(*schema.Config) []api.Consequence
 	// NoteWithoutDaemon returns what only a running daemon would add to a plan with some consequences, or "".
 	// before is nil if the node has no revision.
 	NoteWithoutDaemon func(before, after *schema.Config, found []api.Consequence) string

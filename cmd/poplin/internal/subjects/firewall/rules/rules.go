@@ -27,7 +27,6 @@ var Guards = guard.Rules{
 var Plan = consequence.Rules{
 	Compare:           map[consequence.Section]func(*consequence.Comparison){consequence.Settings: compare},
 	ComparePublished:  closedProjectPorts,
-	Upgrade:           closedByUpgrade,
 	NoteWithoutDaemon: noteClients,
 }
 
