@@ -60,10 +60,7 @@ type Config struct {
 	// effect. They are sorted by place, and their Object and Path stay the same while other documents change.
 	// Nodes can run such documents, so that a revocation never waits for a correction.
 	Unsafe Diagnostics
-	// HasInvalidPolicies says that Unsafe has errors of policies or Namespaces. With a NetworkPolicy mode of audit or
-	// enforce written out, these would make the tree invalid.
-	HasInvalidPolicies bool
-	// BarredPolicies name the policies and Namespaces that are not read because of these errors. They are sorted.
+	// BarredPolicies name the policies and Namespaces that are not read because of their errors in Unsafe. They are sorted.
 	BarredPolicies []string
 
 	Counts

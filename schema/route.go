@@ -107,8 +107,6 @@ type Route struct {
 	OpenPaths []string
 	// Closed are the paths of the backend that other routes protect, and that this one would serve to everybody.
 	Closed []ClosedPaths
-	// Precaution says why the route is refused or redirected although its document is valid, and which line ends that. It may be "".
-	Precaution string
 
 	// Refusal says why the route is not served, or is "". Such a route still takes its requests, and answers them
 	// with an error. Otherwise a wider route would get them.

@@ -47,7 +47,6 @@ func (p *Parser) reconsiderPolicies(c *checker) *checker {
 		effect = "the policies and Namespaces of this file are not read"
 	}
 
-	without.config.HasInvalidPolicies = true
 	for _, f := range without.files.all {
 		without.config.BarredPolicies = append(without.config.BarredPolicies, f.barredPolicies...)
 	}

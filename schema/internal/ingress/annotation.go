@@ -51,8 +51,6 @@ type routeOptions struct {
 	patterns                  bool   // another controller reads paths of all types as patterns
 	isCanary                  bool   // the routes repeat those of another Ingress, for a part of the requests
 
-	// precaution is the schema.Route.Precaution of all routes, or "".
-	precaution string
 	// lacking explains the first annotation that may restrict access, and that Poplin cannot follow.
 	lacking string
 	// ignored has the warnings about annotations that have no effect, and do not concern access.

@@ -302,7 +302,6 @@ func (c *conversion) finishRoutes(out *Document) {
 		r.Options = o.RouteOptions
 		r.Extras = o.extras
 		r.OpenPaths = o.openPaths
-		r.Precaution = o.precaution
 		r.TLS = out.covers(r.Host)
 		r.Redirect = o.redirects(r.TLS)
 

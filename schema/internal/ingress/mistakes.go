@@ -122,7 +122,6 @@ func (c *conversion) checkIngressLabels(out *Document) {
 		case asAnnotation.restricts():
 			message += ", or remove it to leave the site open"
 			out.options.lacking = cmp.Or(out.options.lacking, message)
-			out.options.precaution = cmp.Or(out.options.precaution, message)
 			c.Refuse(at, "%s", message)
 		case key == classAnnotation && out.class == "":
 			out.labelledClass = label.value

@@ -33,8 +33,6 @@ func (c *resolver) checkPlainLogin(x candidate, secured map[classHost]bool) {
 		return
 	}
 
-	route.Precaution = "it would ask for its login over plain HTTP; " + plainRemedy
-
 	_, parent, _ := strings.Cut(route.Host, ".")
 	hasProxyInFront := len(c.settings.Class(route.Class).TrustedProxies) > 0
 	if draft.coversPartOf(route.Host) || secured[classHost{route.Class, "*." + parent}] || hasProxyInFront {
@@ -42,7 +40,7 @@ func (c *resolver) checkPlainLogin(x candidate, secured map[classHost]bool) {
 		return
 	}
 
-	route.Refusal = route.Precaution
+	route.Refusal = "it would ask for its login over plain HTTP; " + plainRemedy
 	c.warn(x.doc, x.draft.at, "%s%s", notServed(x.draft.at), route.Refusal)
 }
 

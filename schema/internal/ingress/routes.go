@@ -120,9 +120,9 @@ func (c *resolver) checkLabelledClass(x candidate) {
 		return
 	}
 
-	x.route.Precaution = fmt.Sprintf("its class %s is only a label; move %s to metadata.annotations, or remove it for the class %s",
+	// The label has a warning already.
+	x.route.Refusal = fmt.Sprintf("its class %s is only a label; move %s to metadata.annotations, or remove it for the class %s",
 		class, classAnnotation, x.route.Class)
-	x.route.Refusal = x.route.Precaution // the label has a warning already
 }
 
 type classHost struct{ class, host string }
