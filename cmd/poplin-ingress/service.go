@@ -289,7 +289,6 @@ func (s *service) report(ctx context.Context) error {
 			r.Routes = s.watcher.RouteStates()
 			r.HasRoutes = true
 			r.Closures = s.names.AppendClosures(s.proxy.Closures())
-			r.HasOptions = true
 			_ = s.daemon.Report(ctx, r) // follow notices an outage, and asks for a report after it
 		}
 

@@ -7,8 +7,6 @@ import (
 
 // Deployer is what peers must know of a node's compose projects at all times, or when the node is dead. They ask for the rest.
 type Deployer struct {
-	// Answers is always true. Release 0.5.0 takes a node without it for one that cannot deploy.
-	Answers bool `json:"answers,omitempty"`
 	// Seen says that poplin-deploy has reported on the node.
 	Seen bool `json:"seen,omitempty"`
 	// Unproven are the versions that the node is about to deploy, is deploying, or has failed with.

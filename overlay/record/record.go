@@ -86,8 +86,6 @@ type Info struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Sources are the addresses with which the node may masquerade its pods. It publishes them only for the source ranges of routes.
 	Sources []netip.Addr `json:"sources,omitempty"`
-	// Answers is always true. Release 0.5.0 sends no Question to a node without it.
-	Answers bool `json:"answers,omitempty"`
 	// Forwards are the ports to the devices of EndpointSlices that the node has applied, both its own and those of others.
 	Forwards ForwardSet `json:"forwards,omitempty"`
 	// MetricsPort is the port that the node's own flag sets for its metrics. It is 0 if the node follows

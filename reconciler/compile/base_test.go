@@ -20,7 +20,7 @@ func TestSharedInputsCompareEveryField(t *testing.T) {
 		"Deployer",                     // only turns and alerts read it
 		"PoolAddresses",                // only status reads it
 		"Forwards", "Routers", "Fault", // only services read them
-		"Rollout", "Delivery", "Release", "Health", "Leaving", "Sources", "Answers", "MetricsPort", "NodeKeys", "NextKey", "Seen", "Members",
+		"Rollout", "Delivery", "Release", "Health", "Leaving", "Sources", "MetricsPort", "NodeKeys", "NextKey", "Seen", "Members",
 		"HasHostPods", "Revision", "Digest", "Rejected", "Unapplied", "Broken", "Pools", "Unserved") // the last three select announcers
 
 	sameSelf := func(a, b view.Self) bool {

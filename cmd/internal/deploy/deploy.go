@@ -98,8 +98,6 @@ type Report struct {
 	Commit string `json:"commit,omitempty"`
 	// Error says why the program takes no commits, such as missing signatures.
 	Error Error `json:"error,omitzero"`
-	// CanDecrypt is always true. Without it, a daemon of release 0.5.0 sends no documents if a Project decrypts.
-	CanDecrypt bool `json:"canDecrypt,omitempty"`
 	// Projects includes those whose removal has not ended.
 	Projects []Status `json:"projects,omitempty"`
 	// Removed has the compose names of the removed projects whose data the host still has.

@@ -31,8 +31,6 @@ type Report struct {
 
 	// Closures has at most one entry for each document.
 	Closures []Closure `json:"closures,omitempty"`
-	// HasOptions is always true. Without it, a daemon of release 0.5.0 reports routes with options as closed.
-	HasOptions bool `json:"hasOptions,omitempty"`
 }
 
 // Closure says why a proxy cannot serve a route that the daemon takes for good, such as a missing file of the host.

@@ -269,7 +269,6 @@ func (a *Agent) Report() (r deploy.Report) {
 		}
 	}
 
-	r.CanDecrypt = true
 	r.Identity = a.o.Identity
 	r.Error = a.failure
 	if a.commit != nil {

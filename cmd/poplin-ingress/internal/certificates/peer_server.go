@@ -35,8 +35,6 @@ type index struct {
 	ACME    ingress.ACME       `json:"acme"`
 	Outage  trouble            `json:"outage,omitzero"`
 	Names   map[string]summary `json:"names"`
-	// UsesWildcards is always true. Without it, a peer of release 0.5.0 orders the names below a wildcard one by one.
-	UsesWildcards bool `json:"usesWildcards,omitempty"`
 }
 
 // summary is the part of an index for one name.

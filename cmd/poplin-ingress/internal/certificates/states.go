@@ -114,7 +114,7 @@ func (m *Manager) assess(e *entry, trust trust, unreachable trouble, now time.Ti
 
 func (m *Manager) publishIndex() {
 	acme := m.table.ACME
-	next := &index{ACME: acme, Outage: m.outage.under(acme).trouble, Names: make(map[string]summary, len(m.entries)), UsesWildcards: true}
+	next := &index{ACME: acme, Outage: m.outage.under(acme).trouble, Names: make(map[string]summary, len(m.entries))}
 	for name, e := range m.entries {
 		s := summary{Able: m.able(e), Ordering: m.ordering(name), Due: !e.due.IsZero(), Retry: e.requested}
 		s.Digest, s.Failed = m.records[name].revision(acme)

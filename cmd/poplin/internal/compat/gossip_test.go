@@ -114,7 +114,6 @@ func everyMessage() []any {
 	head.Broken = []string{"node-3"}
 	head.Leaving = true
 	head.Fault = record.FaultConntrack
-	head.Answers = true
 	head.Forwards = record.ForwardSetOf("nas")
 	head.NodeKeys = true
 	head.NextKey = head.PublicKey
@@ -130,7 +129,7 @@ func everyMessage() []any {
 	head.Delivery = record.Delivery{
 		Offered: "r3", Held: "removal", Refused: record.Rejection{Revision: "r4", Error: "unsigned"}, Failure: "timeout",
 	}
-	head.Deployer = record.Deployer{Answers: true, Seen: true, Unproven: []record.ProjectVersion{7}, Overflow: true}
+	head.Deployer = record.Deployer{Seen: true, Unproven: []record.ProjectVersion{7}, Overflow: true}
 	head.Deployer.Excused = []record.ServiceHash{8}
 	head.Deployer.Identity = "first"
 	head.Deployer.Data = []record.ProjectHash{9}

@@ -57,7 +57,6 @@ func (m *gossipAgent) configure(ctx context.Context, r runner.Allowed, underlay 
 		m.restored(m.agent.Restored())
 		m.health = m.agent.Restored().Health
 		m.deployer = m.agent.Restored().Deployer
-		m.deployer.Answers = true
 	}
 	m.agent.Rebind(bind)
 

@@ -63,7 +63,7 @@ func (p *publisher) publish(in round.Inputs, result round.Result) {
 		Info: record.Info{
 			Underlay: round.PublishedAddresses(c, in.Node, in.Underlay.Addresses),
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
-			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true, Answers: true,
+			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
 			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved, Leaving: in.Leaving,
 			Rollout: p.verdict(), Delivery: syncstate.Delivery(delivery.Status(p.o.ConfigDir), time.Now()), Release: p.o.Version,
 		},

@@ -85,7 +85,7 @@ func newSurveyBench(t *testing.T) *surveyBench {
 	var all []record.Peer
 	for i, own := range pods {
 		all = append(all, record.Peer{
-			Name: fmt.Sprint("node-", i+1), State: record.Alive, Pods: own, Info: record.Info{Answers: true, Digest: "1"},
+			Name: fmt.Sprint("node-", i+1), State: record.Alive, Pods: own, Info: record.Info{Digest: "1"},
 			Subnets: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", i+1))},
 		})
 	}

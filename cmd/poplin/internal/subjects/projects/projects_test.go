@@ -42,7 +42,7 @@ func newPair() (a, b *testNode, config *schema.Config) {
 	a, b = &testNode{}, &testNode{}
 
 	connect := func(name string, n, peer *testNode) {
-		n.member.Peer = record.Peer{Name: name, State: record.Alive, Info: record.Info{Digest: "d", Deployer: record.Deployer{Answers: true}}}
+		n.member.Peer = record.Peer{Name: name, State: record.Alive, Info: record.Info{Digest: "d", Deployer: record.Deployer{}}}
 		n.Projects = New(Options{
 			Node: name, Kick: func() {}, Log: slog.New(slog.DiscardHandler),
 			Confirmed: func() *revision.Revision { return &revision.Revision{Config: config} },

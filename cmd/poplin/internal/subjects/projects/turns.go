@@ -89,7 +89,7 @@ func isExternal(peer *peerlist.Peer) bool { return peer != nil && peer.External 
 
 // publish announces the unproven versions if they have changed. The caller holds p.mu, and has had a report.
 func (p *Projects) publish() {
-	next := record.Deployer{Answers: true, Seen: true, Identity: p.deployer.report.Identity, Data: publishedData(p.deployer.report)}
+	next := record.Deployer{Seen: true, Identity: p.deployer.report.Identity, Data: publishedData(p.deployer.report)}
 	for _, own := range p.deployer.projects {
 		next.Unproven = append(next.Unproven, own.unproven()...)
 	}
