@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -69,9 +68,9 @@ func (c *reachedCheck) explain(node string, connections []labConnection) (out []
 
 		answer, err := c.nodes[node].ExplainPacket(c.t.Context(), query)
 		if err != nil {
-			answer.Reach = &api.Reach{Reason: err.Error()} // it disagrees with any outcome
+			answer.Reach = api.Reach{Reason: err.Error()} // it disagrees with any outcome
 		}
-		out = append(out, *cmp.Or(answer.Reach, &api.Reach{}))
+		out = append(out, answer.Reach)
 	}
 	return out, nil
 }

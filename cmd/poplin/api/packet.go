@@ -64,7 +64,7 @@ type PacketExplanation struct {
 	From       PacketEnd `json:"from"`
 	To         string    `json:"to"`
 	// Reach is the answer for the whole cluster. Steps and Paths are what this node's rules do.
-	Reach *Reach `json:"reach,omitempty"`
+	Reach Reach `json:"reach"`
 	// Warnings say where this node does not do what Reach says, for example because the table of another program drops the packet.
 	Warnings []string `json:"warnings,omitempty"`
 	// Steps are the matching rules that all paths share.

@@ -43,7 +43,7 @@ func samplePacket() api.PacketExplanation {
 			newPath(0.4, "10.244.1.4:8080", "default/web-1", "node-1", "poplin-br0"),
 			newPath(0.3, "10.244.2.9:8080", "default/web-2", "node-2", "poplin0"), host, lost, masqueraded,
 		},
-		Reach: &api.Reach{Verdict: api.Partly, Ways: []api.ReachWay{
+		Reach: api.Reach{Verdict: api.Partly, Ways: []api.ReachWay{
 			{Verdict: api.Passes, Server: "default/web-1:8080", Reason: "no rule restricts it"},
 			{Verdict: api.Fails, Server: "default/web-2:8080", Reason: "NetworkPolicy default/web denies it", Remedy: "add a rule"},
 		}},
@@ -57,7 +57,7 @@ func TestPacketText(t *testing.T) {
 	refused.Paths = []api.PacketPath{{Share: 1, Outcome: "refused", Reason: "service default/web has no ready endpoints"}}
 	refused.Warnings = []string{"node-1 stops packets that the documents do not (refused: service default/web has no ready endpoints)"}
 	ping := samplePacket()
-	ping.Reach = nil // as from a daemon of 0.5.0
+	ping.Reach = api.Reach{Verdict: api.Passes, Ways: []api.ReachWay{{Verdict: api.Passes, Server: "node-1", Reason: "no rule restricts it"}}}
 	ping.To, ping.Notes = "10.96.0.10", nil
 	ping.Steps = []api.PacketStep{{
 		Hook: "prerouting", Chain: "frontends", Verdict: "redirect",

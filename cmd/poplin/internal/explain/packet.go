@@ -69,7 +69,7 @@ func (p Tracer) Explain() (api.PacketExplanation, error) {
 
 	out := api.PacketExplanation{
 		APIVersion: api.APIVersion, Kind: "PacketExplanation", Node: p.Inputs.Node, From: from, To: cmp.Or(q.title, p.Query.To.String()),
-		Reach: new(answer.API()), Steps: []api.PacketStep{}, Paths: []api.PacketPath{}, Notes: q.notes,
+		Reach: answer.API(), Steps: []api.PacketStep{}, Paths: []api.PacketPath{}, Notes: q.notes,
 	}
 
 	arrivals, note := p.arrivals(answer), ""

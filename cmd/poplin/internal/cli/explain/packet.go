@@ -91,7 +91,7 @@ func WritePacket(w io.Writer, trace api.PacketExplanation) error {
 	return writeTrace(w, trace)
 }
 
-// writeVerdict prints the verdict with the reason for each server. Daemons of 0.5.0 give none.
+// writeVerdict prints the verdict with the reason for each server.
 func writeVerdict(w io.Writer, trace api.PacketExplanation) error {
 	t := display.NewTable(w)
 	from := trace.From.Address.String()
@@ -99,9 +99,6 @@ func writeVerdict(w io.Writer, trace api.PacketExplanation) error {
 		from += " (" + sender + ")"
 	}
 	display.Printf(t, "From:\t%s\nTo:\t%s\n", from, trace.To)
-	if trace.Reach == nil {
-		return t.Flush()
-	}
 
 	verdict := string(trace.Reach.Verdict)
 	if len(trace.Warnings) > 0 {

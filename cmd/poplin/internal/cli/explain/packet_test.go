@@ -11,7 +11,7 @@ import (
 // TestManyEndpoints checks that the text stays short, and still has the one endpoint that fails.
 func TestManyEndpoints(t *testing.T) {
 	for _, n := range []int{200, 2000} {
-		trace := api.PacketExplanation{Reach: &api.Reach{Verdict: api.Partly}}
+		trace := api.PacketExplanation{Reach: api.Reach{Verdict: api.Partly}}
 		for i := range n {
 			trace.Reach.Ways = append(trace.Reach.Ways, api.ReachWay{Verdict: api.Passes, Server: fmt.Sprint("pod-", i)})
 			trace.Paths = append(trace.Paths, api.PacketPath{Outcome: "forwarded"})

@@ -258,7 +258,7 @@ interface ApiPacketExplanation {
   node: string;
   from: ApiPacketEnd;
   to: string;
-  reach?: ApiReach;
+  reach: ApiReach;
   warnings?: string[];
   steps: ApiPacketStep[] | null;
   paths: ApiPacketPath[] | null;

@@ -95,10 +95,6 @@ function targets(service) {
  * @returns {Child}
  */
 function verdict({ reach, warnings, node }, time) {
-  if (!reach) {
-    return null; // daemons of 0.5.0 give none
-  }
-
   const level = warnings ? "critical" : (levels.get(reach.verdict) ?? "pending");
   const title = warnings ? `The rules of ${node} differ from the documents` : titles.get(reach.verdict);
   const ways = [...(reach.ways ?? [])].sort((a, b) => Number(a.verdict === "passes") - Number(b.verdict === "passes"));
