@@ -22,8 +22,7 @@ const (
 	maxAsked   = 50
 	// conflictInterval is how often it asks for an address that has another owner.
 	conflictInterval = 2 * time.Second
-	// confirmations is how many results in a row begin or end a conflict. Packets get lost, and a node of
-	// release 0.5.0 answers probes until it has handed the address over.
+	// confirmations is how many results in a row begin or end a conflict. One is not enough, because packets get lost.
 	confirmations = 3
 )
 

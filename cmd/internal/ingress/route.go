@@ -18,7 +18,7 @@ import (
 // No proxy serves a route of which it misses a part. A route with more than the basic fields is encoded as a refused one,
 // with the real one inside, and a proxy takes that only if it knows all its keys. The Extras and Closed stand beside it,
 // where unknown keys are skipped: without them, a proxy serves what the route's document says.
-// Saved tables and release 0.5.0 have this form.
+// Saved tables and the previous release have this form.
 type Route struct {
 	// Document is NAMESPACE/NAME. Counters and the access log name it.
 	Document string           `json:"document"`

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// reasonsTopic is the name under which nodes know the question. Those of 0.5.0 do not answer it.
+	// reasonsTopic is the name under which nodes know the question.
 	reasonsTopic = "unready-pods"
 	// reasonsTimeout is short, because the page waits for the first answer.
 	reasonsTimeout = time.Second

@@ -129,7 +129,6 @@ func TestUnaware(t *testing.T) {
 		"it is still drained":   {record.Pod{Ready: true, Draining: true}, peerWith(draining, draining), []string{"a", "b"}},
 		"the peer's proxy lags": {ready, peerWith(ready, record.Pod{}), []string{"b"}},
 		"the peer is silent":    {ready, nil, []string{"b"}},
-		"the peer runs 0.5.0":   {ready, func(json.RawMessage) json.RawMessage { return json.RawMessage("{}") }, nil},
 	} {
 		if got := testNode(test.own, test.peer).Unaware(t.Context(), shop); !slices.Equal(got, test.want) {
 			t.Errorf("%s: %v, want %v", name, got, test.want)

@@ -30,7 +30,7 @@ type question struct {
 type answer struct {
 	// Avoided are the last choice.
 	Avoided []schema.Name `json:"avoided,omitempty"`
-	// Used are ready. The list is nil only in the answers of 0.5.0.
+	// Used are ready. The list is never nil, because a node of 0.6.0 would then take all pods for ready.
 	Used []schema.Name `json:"used"`
 }
 
@@ -79,7 +79,7 @@ func (n Node) Unaware(ctx context.Context, pod schema.Name) []string {
 
 	return slices.DeleteFunc(nodes, func(node string) bool {
 		a := answers[node]
-		return a != nil && (a.Used == nil || slices.Contains(a.Used, pod))
+		return a != nil && slices.Contains(a.Used, pod)
 	})
 }
 

@@ -39,10 +39,6 @@ func (a *answer) addDenials(l locator) ([]hostfit.RoutedClient, error) {
 	for _, d := range record.Denials {
 		c := hostfit.RoutedClient{Bridge: l.bridgeTo(d.To)}
 		c.Client = hostfit.Client{Address: d.Client, Link: d.Link, Protocol: d.Port.Protocol, Port: d.Port.First, To: d.To}
-		if c.Link == "" {
-			c.Link = l.routes.LinkTo(d.Client)
-		}
-
 		if l.rules.Check(access.RoutedPacketOf(c)).Passes {
 			continue
 		}

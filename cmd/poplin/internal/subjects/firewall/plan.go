@@ -78,7 +78,7 @@ func notesOn(step rules.Step, a answer) (notes []string) {
 	return notes
 }
 
-// describeAudit says how far back the audit of a node knows the clients. since is zero for a node of 0.5.0.
+// describeAudit says how far back the audit of a node knows the clients. since is zero if the node cannot read its record.
 func describeAudit(node string, since time.Time) string {
 	switch age := time.Since(since); {
 	case since.IsZero():

@@ -6,7 +6,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Nodes of release 0.5.0 gossip these numbers, and compare them with those of their peers.
+// Nodes of the previous release gossip these numbers, and compare them with those of their peers.
 func TestCompatibleHashes(t *testing.T) {
 	name := schema.Name{Namespace: "default", Name: "shop"}
 

@@ -51,9 +51,6 @@ func portlessSet(f schema.Family) set {
 	return deniedSet("portless", f, sourceField(f), destinationField(f), protocolField, inLinkField)
 }
 
-// formerSet is what 0.5.0 had in place of clientSet. It stays in the table after an upgrade, and its elements expire.
-func formerSet(f schema.Family) set { return deniedSet("denied", f, attemptSet(f).fields...) }
-
 func deniedSet(name string, f schema.Family, fields ...field) set {
 	return set{name: nameIn(name, f), fields: fields, family: f, timeout: Memory, size: deniedSize}
 }
@@ -131,7 +128,7 @@ func answerRules(r access.Ruleset) []ruleset.Rule {
 type Denial struct {
 	Client, To netip.Addr
 	Port       schema.Ports
-	// Link is "" if 0.5.0 has recorded the client.
+	// Link is the link on which the packets arrived.
 	Link    string
 	Packets uint64
 	// Age is the time since the last packet.
@@ -162,12 +159,11 @@ func ReadRecord() (Record, error) {
 	var errs []error
 	for _, f := range schema.Families() {
 		errs = append(errs, out.add(clientSet(f), true), out.add(routedSet(f), true), out.add(portlessSet(f), false))
-		_ = out.add(formerSet(f), true) // most tables lack it
 	}
 	return out, errors.Join(errs...)
 }
 
-// add adds the elements of a set, whose keys have two addresses, the protocol, the port if hasPort is true, and maybe the link.
+// add adds the elements of a set, whose keys have two addresses, the protocol, the port if hasPort is true, and the link.
 func (r *Record) add(s set, hasPort bool) error {
 	elements, err := new(nftables.Conn).GetSetElements(s.definition())
 	if err != nil {
