@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -100,11 +99,9 @@ func TestSixNodesAtOnce(t *testing.T) {
 // TestPartitionAndRestart cuts off one node and restarts all nodes before the
 // connection returns. All nodes keep their subnets, and the owners stay known
 // throughout.
-func TestPartitionAndRestart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: takes seconds")
-	}
-	t.Parallel()
+func TestPartitionAndRestart(t *testing.T) { inSimulatedTime(t, testPartitionAndRestart) }
+
+func testPartitionAndRestart(t *testing.T) {
 	c := newCluster(t, 4)
 	c.startAll(4)
 	c.wait("four nodes settle", c.settled(1))
@@ -131,11 +128,9 @@ func TestPartitionAndRestart(t *testing.T) {
 // TestStopping checks that a node whose daemon was stopped counts as alive as
 // long as its data path works: not with the udp backend, and not when its host
 // does not answer.
-func TestStopping(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: takes seconds")
-	}
-	t.Parallel()
+func TestStopping(t *testing.T) { inSimulatedTime(t, testStopping) }
+
+func testStopping(t *testing.T) {
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
@@ -159,8 +154,9 @@ func TestStopping(t *testing.T) {
 
 // TestRestartedTogether checks that a node that has not been dialled yet is not
 // reported as failed.
-func TestRestartedTogether(t *testing.T) {
-	t.Parallel()
+func TestRestartedTogether(t *testing.T) { inSimulatedTime(t, testRestartedTogether) }
+
+func testRestartedTogether(t *testing.T) {
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
@@ -184,8 +180,9 @@ func TestRestartedTogether(t *testing.T) {
 	c.wait("node-3 is failed", func() bool { return c.state("node-1", "node-3") == record.Failed })
 }
 
-func TestReinstalledNode(t *testing.T) {
-	t.Parallel()
+func TestReinstalledNode(t *testing.T) { inSimulatedTime(t, testReinstalledNode) }
+
+func testReinstalledNode(t *testing.T) {
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
@@ -208,8 +205,9 @@ func TestReinstalledNode(t *testing.T) {
 
 // TestTwoMachinesOfOneName checks that the older of two machines with the same
 // name stays a member. The newer one claims nothing and reports the problem.
-func TestTwoMachinesOfOneName(t *testing.T) {
-	t.Parallel()
+func TestTwoMachinesOfOneName(t *testing.T) { inSimulatedTime(t, testTwoMachinesOfOneName) }
+
+func testTwoMachinesOfOneName(t *testing.T) {
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
@@ -236,8 +234,9 @@ func TestTwoMachinesOfOneName(t *testing.T) {
 	}
 }
 
-func TestRelease(t *testing.T) {
-	t.Parallel()
+func TestRelease(t *testing.T) { inSimulatedTime(t, testRelease) }
+
+func testRelease(t *testing.T) {
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
@@ -271,14 +270,9 @@ func TestRelease(t *testing.T) {
 // was stopped or cut off claims the same subnet again if its pods use it.
 // It runs in simulated time: on a busy machine an exchange of states can time out,
 // and memberlist starts the next one after 30 s.
-func TestReleaseWhileAway(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, testReleaseWhileAway)
-}
+func TestReleaseWhileAway(t *testing.T) { inSimulatedTime(t, testReleaseWhileAway) }
 
 func testReleaseWhileAway(t *testing.T) {
-	t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist does not wait for its goroutines
-
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
@@ -319,8 +313,9 @@ func testReleaseWhileAway(t *testing.T) {
 
 // TestRoster checks that a node that leaves the roster loses its subnet and is
 // not admitted again.
-func TestRoster(t *testing.T) {
-	t.Parallel()
+func TestRoster(t *testing.T) { inSimulatedTime(t, testRoster) }
+
+func testRoster(t *testing.T) {
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
@@ -379,8 +374,9 @@ func TestDualStackPinnedAndFree(t *testing.T) {
 	c.distinct()
 }
 
-func TestWithoutRoster(t *testing.T) {
-	t.Parallel()
+func TestWithoutRoster(t *testing.T) { inSimulatedTime(t, testWithoutRoster) }
+
+func testWithoutRoster(t *testing.T) {
 	c := newCluster(t, 3)
 	c.settings.Roster = nil
 	c.change = func(o *Options) {

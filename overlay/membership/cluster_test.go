@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/gossip"
@@ -38,6 +39,15 @@ type running struct {
 // quick returns short intervals in the same order as the defaults.
 func quick() Timing {
 	return Timing{Confirm: 300 * time.Millisecond, Quiet: 100 * time.Millisecond, QuietLimit: time.Second, GiveUp: 2 * time.Second, Rejoin: 200 * time.Millisecond}
+}
+
+// inSimulatedTime runs a test of a cluster in a bubble of testing/synctest, in parallel with others.
+func inSimulatedTime(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist does not wait for its goroutines
+		test(t)
+	})
 }
 
 func newCluster(t *testing.T, nodes int) *cluster {
@@ -219,11 +229,9 @@ func TestTwoNodes(t *testing.T) {
 
 // TestSuspected checks that a node that was cut off learns that others
 // suspected it to have failed.
-func TestSuspected(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: takes seconds")
-	}
-	t.Parallel()
+func TestSuspected(t *testing.T) { inSimulatedTime(t, testSuspected) }
+
+func testSuspected(t *testing.T) {
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))

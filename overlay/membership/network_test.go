@@ -131,14 +131,9 @@ func TestRemedies(t *testing.T) {
 
 // TestGarbage checks that invalid messages change only the counters. It runs in simulated time, because
 // nodes on a busy machine suspect each other, which changes the snapshot, too.
-func TestGarbage(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, testGarbage)
-}
+func TestGarbage(t *testing.T) { inSimulatedTime(t, testGarbage) }
 
 func testGarbage(t *testing.T) {
-	t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist does not wait for its goroutines
-
 	c := newCluster(t, 2)
 	c.startAll(2)
 	c.wait("two nodes settle", c.settled(1))
