@@ -228,6 +228,8 @@ func (a *arena) check(*rapid.T) {
 
 // TestHostileMember runs random schedules with a member that sends anything that it can seal. No node believes
 // it about another one, and all know each other's latest pods as soon as messages arrive again.
+//
+//gate:norace It runs in one goroutine, and takes long with the race detector.
 func TestHostileMember(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {

@@ -22,6 +22,8 @@ import (
 
 // TestIncrementalUpdates updates a zone several times, and compares it after
 // each update with a new zone.
+//
+//gate:norace It runs in one goroutine, and takes long with the race detector.
 func TestIncrementalUpdates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		zone := discovery.NewZone()

@@ -1,3 +1,5 @@
+//gate:norace The package has no goroutines.
+
 package syncstate
 
 import (

@@ -25,6 +25,7 @@ func scan(archive []byte) error {
 	return r.Close()
 }
 
+//gate:norace It repeats a scan that the other tests cover.
 func TestEachChangedByteIsRefused(t *testing.T) {
 	from := t.TempDir()
 	shell(t, from, "echo one >one; ln -s one $(printf %0120d 1); echo two >sparse; truncate -s 1M sparse")

@@ -61,6 +61,8 @@ func withEntries(t *testing.T, entries string) []byte {
 }
 
 // A table with page compression has a hole in each page.
+//
+//gate:norace It is a large case of what the other tests cover.
 func TestFileWithManyHolesSurvives(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: writes 600 MB")

@@ -125,6 +125,8 @@ func (p *testProxy) rulesFor(rules []rule, host, target, got string) []rule {
 // With several hosts for one Service and all path types, a protected path is reached without its login only through a route
 // that says it is open, or that has source ranges of its own. Other paths are served. The parser's tests have the other two
 // exceptions: a refused route, and the limit of the comparison.
+//
+//gate:norace It sends one request at a time, through code that the other tests of logins cover.
 func TestLoginIsPassedOnlyWhereDocumentsSaySo(t *testing.T) {
 	t.Parallel()
 	services := usualServices(t)

@@ -90,6 +90,8 @@ func pathsInApplications(target string) (all []string) {
 }
 
 // Whatever open routes stand beside the one that protects /admin of an application, only its users get there.
+//
+//gate:norace It sends one request at a time, through code that the other tests of logins cover.
 func TestNoRequestPassesALogin(t *testing.T) {
 	t.Parallel()
 	services := usualServices(t)

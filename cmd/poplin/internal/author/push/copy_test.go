@@ -128,7 +128,8 @@ func TestRefusesLinks(t *testing.T) {
 	}
 }
 
-func TestLimits(t *testing.T) {
+//gate:norace It runs in one goroutine, and takes long with the race detector.
+func TestLimitsOfACopy(t *testing.T) {
 	doubling := files{"0/a": ""}
 	for i := 1; i < 30; i++ {
 		doubling[fmt.Sprint(i, "/a")] = fmt.Sprint("-> ../", i-1)

@@ -100,6 +100,7 @@ func TestOverloadedNodePingsLessAndWaitsLonger(t *testing.T) {
 	}
 }
 
+//gate:norace It runs in one goroutine, and takes long with the race detector.
 func TestTrafficWorksOrStatusSaysSo(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -227,6 +227,7 @@ func TestDelaysAndRestartsAreNoLoss(t *testing.T) {
 	o.expect(t, "an overloaded host", "")
 }
 
+//gate:norace It runs in one goroutine, and takes long with the race detector.
 func TestClosedAdvertisedPortIsReported(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

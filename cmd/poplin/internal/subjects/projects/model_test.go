@@ -232,8 +232,10 @@ func (m *model) disturb() {
 	}
 }
 
-// TestModel checks that no two hosts are out, that a bad digest reaches one host, and that a fix or a revert reaches all.
-func TestModel(t *testing.T) {
+// TestModelOfTurns checks that no two hosts are out, that a bad digest reaches one host, and that a fix or a revert reaches all.
+//
+//gate:norace It runs in one goroutine, and takes long with the race detector.
+func TestModelOfTurns(t *testing.T) {
 	const seeds = 500
 
 	grants := 0
