@@ -10,13 +10,11 @@ import (
 	"log"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -48,17 +46,8 @@ func TestGreen(t *testing.T) {
 		}
 	}
 
-	programs := t.TempDir()
-	build := sync.OnceValues(exec.Command("go", "build", "-buildvcs=false", "-o", programs, "../poplin-ingress", "../poplin-notify").CombinedOutput)
-
 	params := labParams(dir)
 	params.Cmds["alarmed"], params.Cmds["recovered"], params.Cmds["quiet"] = alarmedCommand, recoveredCommand, quietCommand
-	params.Cmds["programs"] = func(ts *testscript.TestScript, _ bool, _ []string) {
-		if out, err := build(); err != nil {
-			ts.Fatalf("go build: %v\n%s", err, out)
-		}
-		ts.Setenv("PATH", programs+":"+ts.Getenv("PATH"))
-	}
 	testscript.Run(t, params)
 }
 

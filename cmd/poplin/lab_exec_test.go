@@ -34,7 +34,6 @@ func run(ts *testscript.TestScript, place string, command ...string) (stdout, st
 	r := lab.Request{Host: host, Pod: pod, Args: command, Dir: directory}
 	r.Env = append(r.Env, ts.Value(variablesKey{}).([]string)...)
 	r.Env = append(r.Env, "PWD="+directory)
-	r.Env = append(r.Env, "GOGC=200") // most commands then end before their first collection, which costs a fifth of their time
 	in, err := os.Open(os.DevNull)
 	ts.Check(err)
 	defer in.Close()

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -52,9 +53,10 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	pinged NODE COUNT              waits until that many peers have answered the node's pings
 //	slow                           skips the script unless -run selects scripts by name,
 //	                               as .ci/run does, or POPLIN_TEST_LONG is 1
-//	early                          slow, and .ci/run starts it first, because it takes minutes
 //	alone                          slow, and .ci/run keeps it apart from the bulk of the scripts
-//	race                           .ci/run also runs the script with the race detector
+//	speed FACTOR                   before lab up: divides the daemons' timers of package timescale,
+//	                               unless POPLIN_TEST_LONG is 1
+//	race                           .ci/run runs the script with the race detector
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
@@ -112,9 +114,9 @@ func labParams(dir string) testscript.Params {
 			"unhealthy":  unhealthyCommand,
 			"pinged":     pingedCommand,
 			"slow":       slowCommand,
-			"early":      slowCommand,
 			"alone":      slowCommand,
 			"race":       func(*testscript.TestScript, bool, []string) {}, // only .ci/declared reads it
+			"speed":      speedCommand,
 			"needs":      needsCommand,
 			"requires":   requiresCommand,
 			"within":     withinCommand,
@@ -141,6 +143,15 @@ func slowCommand(ts *testscript.TestScript, _ bool, _ []string) {
 	byName := strings.Contains(flag.Lookup("test.run").Value.String(), "/")
 	if t := ts.Value(testingKey{}).(testing.TB); !byName && os.Getenv("POPLIN_TEST_LONG") != "1" {
 		t.Skipf("slow: run it with -run %s", t.Name())
+	}
+}
+
+func speedCommand(ts *testscript.TestScript, neg bool, args []string) {
+	if factor, err := strconv.Atoi(strings.Join(args, " ")); neg || err != nil || factor < 2 {
+		ts.Fatalf("usage: speed FACTOR, with a whole number above 1")
+	}
+	if os.Getenv("POPLIN_TEST_LONG") != "1" {
+		ts.Setenv(speedVariable, args[0])
 	}
 }
 

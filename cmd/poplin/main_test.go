@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/schema/timescale"
 )
 
 // TestMain lets the test binary run as poplin, for scripts and for tests that
@@ -26,8 +27,8 @@ func TestMain(m *testing.M) {
 	// of them can run in parallel. A flag on the command line overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(min(4*runtime.NumCPU(), 12)))
 
-	// The tests of policies and of the source would spend much of their time collecting garbage. The programs keep the default.
-	if strings.HasSuffix(os.Args[0], ".test") {
+	// Tests and short commands would spend much of their time collecting garbage. The daemon keeps the default.
+	if len(os.Args) < 2 || os.Args[1] != "run" {
 		debug.SetGCPercent(400)
 	}
 
@@ -40,11 +41,17 @@ func TestMain(m *testing.M) {
 	})
 }
 
+// speedVariable has the factor by which the daemons of a lab shorten their timers. The command speed of a script sets it.
+const speedVariable = "POPLIN_TEST_SPEED"
+
 // mainWithClock is main with a wrong clock: it is ahead by the duration in the file
-// /run/clock of a host, if there is one. The variable ROLLOUT_TICK shortens probations,
-// PUNCH_PERIOD shortens the time between attempts at hole punching, and
+// /run/clock of a host, if there is one. It also follows speedVariable, and
 // POPLIN_TEST_USERSPACE names the hosts that ignore the kernel's WireGuard.
 func mainWithClock() {
+	if factor, err := strconv.Atoi(os.Getenv(speedVariable)); err == nil {
+		timescale.SpeedUp(factor)
+	}
+
 	o := cmdutil.Options{Release: release}
 	if text, err := os.ReadFile("/run/clock"); err == nil {
 		ahead, err := time.ParseDuration(string(text))
@@ -52,12 +59,6 @@ func mainWithClock() {
 			panic(err)
 		}
 		o.Now = func() time.Time { return time.Now().Add(ahead) }
-	}
-	if tick, err := time.ParseDuration(os.Getenv("ROLLOUT_TICK")); err == nil {
-		o.RolloutTick = tick
-	}
-	if period, err := time.ParseDuration(os.Getenv("PUNCH_PERIOD")); err == nil {
-		o.PunchPeriod = period
 	}
 
 	host, _ := os.Hostname()

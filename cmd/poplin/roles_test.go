@@ -36,7 +36,8 @@ var lower = []string{"values", "computation", "state", "shared"}
 
 // roles generate cmd/poplin/PACKAGES.md.
 var roles = []role{
-	{name: "basics", folders: []string{"schema/text", "schema/lists", "schema/wake", "reconciler/dockerapi", "cmd/internal/panics"},
+	{name: "basics",
+		folders:    []string{"schema/text", "schema/lists", "schema/wake", "schema/timescale", "reconciler/dockerapi", "cmd/internal/panics"},
 		isPortable: true, why: "small helpers, each in the lowest layer that needs it"},
 	{name: "test helpers",
 		folders: []string{"*/*test", "*/*/*test", internal + "*/*test", "cmd/internal/manual", "systemd", internal + "compat"},

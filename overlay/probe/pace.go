@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
+	"github.com/poplin-net/poplin/schema/timescale"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -83,7 +84,7 @@ func (p *Prober) admitToBatch(now time.Time) (isAdmitted bool, pause time.Durati
 
 // isLargeDue reports whether a full-size ping should follow a small one. The caller holds the lock.
 func (p *Prober) isLargeDue(t Target, r *reachability, now time.Time) bool {
-	isUnsteady := !p.restsPings() && (now.Sub(r.lost) < unsteadyFor || now.Sub(r.lostLarge) < unsteadyFor)
+	isUnsteady := !p.restsPings() && min(now.Sub(r.lost), now.Sub(r.lostLarge)) < timescale.Of(unsteadyFor)
 	if !p.rest.isOn || isUnsteady || len(p.blackHoles) > 0 { // other paths may share the line of a black hole
 		return now.Sub(r.pingedLarge) >= max(largeInterval, time.Duration(len(p.targets))*largePause)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
+	"github.com/poplin-net/poplin/schema/timescale"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -85,7 +86,7 @@ func (r *reachability) record(answered bool, now time.Time) {
 	if answered {
 		r.answered = now
 		r.firstLoss = time.Time{}
-		r.reachable = r.reachable || now.Sub(r.lost) >= reachableAfter
+		r.reachable = r.reachable || now.Sub(r.lost) >= timescale.Of(reachableAfter)
 	} else {
 		if r.firstLoss.IsZero() {
 			r.firstLoss = now

@@ -5,6 +5,7 @@ package cli
 import (
 	"flag"
 	"os"
+	"runtime/debug"
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
@@ -18,5 +19,6 @@ var update = flag.Bool("update", false, "rewrite the goldens, docs/reference/com
 
 // TestMain lets the test binary run as poplin, for tests that start it again.
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the short commands would spend a quarter of their time collecting garbage
 	hosttest.Main(m, map[string]func(){"poplin": func() { os.Exit(Main(cmdutil.Options{})) }})
 }

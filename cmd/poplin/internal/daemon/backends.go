@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/timescale"
 )
 
 const (
@@ -89,8 +90,8 @@ func (b *backendHistory) removeExpired(agreed bool, now time.Time) (next time.Ti
 // expiresAt returns when a former backend expires, given what is known now.
 func (f formerBackend) expiresAt() time.Time {
 	end := f.Since.Add(formerMaxAge)
-	if !f.Agreed.IsZero() && f.Agreed.Add(formerGracePeriod).Before(end) {
-		return f.Agreed.Add(formerGracePeriod)
+	if graceEnd := f.Agreed.Add(timescale.Of(formerGracePeriod)); !f.Agreed.IsZero() && graceEnd.Before(end) {
+		return graceEnd
 	}
 	return end
 }

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -28,6 +27,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/timescale"
 )
 
 // connect adds the loop and the components of a running daemon.
@@ -72,7 +72,6 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 		},
 		departure: &monitor.Departure{LastRound: n.status.snapshot, Kick: n.kick, Log: o.Log},
 	}
-	n.live.mesh.PunchPeriod = o.PunchPeriod
 	n.subjects = n.parts.connect(n.forSubjects())
 	n.live.subjects = n.subjects
 	n.gatherer.cluster = n.live
@@ -118,7 +117,7 @@ func (n *node) resolveNames(ctx context.Context) error {
 
 func (n *node) runProbations(ctx context.Context) error {
 	return n.rollouts.Run(ctx, runner.Node{
-		Tick: cmp.Or(n.o.RolloutTick, time.Second), Kick: n.kick, LastRound: n.roundForProbation, Applied: n.status.appliedRevision,
+		Tick: timescale.Of(time.Second), Kick: n.kick, LastRound: n.roundForProbation, Applied: n.status.appliedRevision,
 		Members: n.gossip.snapshot, PingGossip: n.gossip.ping, Upstreams: n.resolver.upstreams,
 		PingOverlay: func(ctx context.Context, peer string, fullSize bool) bool {
 			return n.live.paths.Ping(ctx, n.status.snapshot(), peer, fullSize)

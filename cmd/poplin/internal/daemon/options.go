@@ -46,10 +46,6 @@ type Options struct {
 	// number of services that get series.
 	MetricsAddress  string
 	MetricsServices int
-	// RolloutTick is the unit of all times of a probation; 0 is a second. Tests shorten it.
-	RolloutTick time.Duration
-	// PunchPeriod is the time between attempts at hole punching; 0 is the default. Tests shorten it.
-	PunchPeriod time.Duration
 	// UserspaceWireGuard ignores the kernel's WireGuard. Tests set it.
 	UserspaceWireGuard bool
 	// Once applies the documents without gossip and exits.

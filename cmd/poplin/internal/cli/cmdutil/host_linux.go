@@ -23,7 +23,7 @@ func (f *HostFlags) Options(own daemon.Options) (o daemon.Options, err error) {
 
 	b := ReadBuild(f.Program.Release)
 	o.Version, o.Built = b.Version, b.Time
-	o.Now, o.RolloutTick, o.PunchPeriod = f.Program.Now, f.Program.RolloutTick, f.Program.PunchPeriod
+	o.Now = f.Program.Now
 	o.UserspaceWireGuard = f.Program.UserspaceWireGuard
 	if o.Log, err = NewLogger(os.Stderr, f.logLevel, f.logFormat); err != nil {
 		return o, exit.With(exit.Usage, err)

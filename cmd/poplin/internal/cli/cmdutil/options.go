@@ -11,12 +11,6 @@ type Options struct {
 	// Now is the daemon's clock; nil is time.Now. Lab tests set a wrong clock.
 	Now func() time.Time
 
-	// RolloutTick is the unit of the times of a probation; 0 is a second. Lab tests shorten it.
-	RolloutTick time.Duration
-
-	// PunchPeriod is the time between attempts at hole punching; 0 is the default. Lab tests shorten it.
-	PunchPeriod time.Duration
-
 	// UserspaceWireGuard makes the daemon ignore the kernel's WireGuard. Lab tests mix both kinds on one kernel.
 	UserspaceWireGuard bool
 }

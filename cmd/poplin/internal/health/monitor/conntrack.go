@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
+	"github.com/poplin-net/poplin/schema/timescale"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -146,7 +147,7 @@ func (p *conntrackPressure) update(usage linux.ConntrackUsage, refuses func() bo
 		p.hasRefused = p.hasRefused || refuses()
 	}
 
-	isFull = now.Sub(p.lastFull) < pressureHold
+	isFull = now.Sub(p.lastFull) < timescale.Of(pressureHold)
 	p.hasRefused = p.hasRefused && isFull
 	return isFull, p.hasRefused
 }

@@ -37,9 +37,6 @@ import (
 
 // Mesh follows the paths to all peers. Without a mesh in the documents it is idle. It is safe for concurrent use.
 type Mesh struct {
-	// PunchPeriod replaces punchPeriod unless it is 0. Tests set it before the first round.
-	PunchPeriod time.Duration
-
 	devices *wireguard.Target
 	log     *slog.Logger
 	kick    func()
@@ -154,7 +151,7 @@ func (m *Mesh) Prepare(in round.Inputs, result round.Result) {
 		if self.Relay || n.Relay { // a relay has an open port, and its sessions carry the traffic of others
 			p.punch, there.public = punch{}, nil
 		}
-		p.punch.nodes, p.punch.goesFirst, p.punch.period = [2]string{in.Node, name}, p.goesFirst, m.PunchPeriod
+		p.punch.nodes, p.punch.goesFirst = [2]string{in.Node, name}, p.goesFirst
 		p.punch.locate(here, there, time.Now())
 		p.mismatch = cmp.Or(advertiseMismatch(c, result.View, n), ownMismatch)
 	}

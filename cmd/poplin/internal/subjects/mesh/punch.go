@@ -1,7 +1,6 @@
 package mesh
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/timescale"
 )
 
 const (
@@ -46,7 +46,6 @@ type punch struct {
 	here, there sighting
 	// goesFirst is that of the peer. That end also begins in the periods with even numbers.
 	goesFirst bool
-	period    time.Duration // see Mesh.PunchPeriod
 
 	due      time.Time // of the next handshake
 	position int       // of the next candidate
@@ -71,7 +70,7 @@ func (p *punch) freshEndpoint(now time.Time) netip.AddrPort {
 	if len(p.here.public) == 0 || len(candidates) == 0 || !candidates[0].Addr().Is4() {
 		return netip.AddrPort{}
 	}
-	return netip.AddrPortFrom(candidates[0].Addr(), freshPort(p.nodes, now, cmp.Or(p.period, punchPeriod)))
+	return netip.AddrPortFrom(candidates[0].Addr(), freshPort(p.nodes, now, timescale.Of(punchPeriod)))
 }
 
 // locate takes new sightings. If no relay sees a node, its last endpoints stay: a direct path may be the only one then.
@@ -105,7 +104,7 @@ func (p *punch) begin(now time.Time) {
 
 // delay returns how long this end waits for the other in the period of a time.
 func (p *punch) delay(at time.Time) time.Duration {
-	period := cmp.Or(p.period, punchPeriod)
+	period := timescale.Of(punchPeriod)
 	if isEven := at.Truncate(2 * period).Equal(at.Truncate(period)); isEven == p.goesFirst {
 		return 0
 	}
@@ -135,7 +134,7 @@ func (p *punch) next(s silence, now time.Time) netip.AddrPort {
 	p.due = now.Add(punchStep - hurriedInterval/2) // the ticks are not exact
 
 	if p.position >= len(candidates) {
-		period := cmp.Or(p.period, punchPeriod)
+		period := timescale.Of(punchPeriod)
 		start := now.Truncate(period).Add(period)
 		p.due = now.Add(start.Sub(now) + p.delay(start)) // keeps the monotonic clock
 		p.position = 0

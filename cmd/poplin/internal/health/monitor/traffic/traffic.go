@@ -17,6 +17,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/round"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema/timescale"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -82,7 +83,7 @@ func (w *Watcher) set(links []string, ranges []netip.Prefix) {
 
 // Run watches until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
-	for wake.Wait(ctx, time.After(blindTime)) {
+	for wake.Wait(ctx, time.After(timescale.Of(blindTime))) {
 		if err := w.watch(ctx); !errors.Is(err, errUsed) && ctx.Err() == nil {
 			w.log.Debug("cannot watch the overlay, so its probes do not rest", "error", err)
 		}
@@ -111,7 +112,7 @@ func (w *Watcher) watch(ctx context.Context) error {
 	})
 
 	// Without links, the routes of another program may carry the traffic.
-	if len(links) > 0 && wake.Wait(ctx, time.After(quietTime)) {
+	if len(links) > 0 && wake.Wait(ctx, time.After(timescale.Of(quietTime))) {
 		w.changed(true)
 		<-ctx.Done()
 		w.changed(false)
