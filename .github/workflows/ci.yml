@@ -33,7 +33,32 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - id: keys
+        run: |
+          {
+            echo "go=$(go env GOVERSION)"
+            echo "build=$(go env GOCACHE)"
+            echo "modules=$(go env GOMODCACHE)"
+            echo "week=$(date +%G-%V)"
+          } >>"$GITHUB_OUTPUT"
+      # A cache cannot be updated, so the keys have the week. Go deletes what it has not used for five days.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ${{ steps.keys.outputs.build }}
+            ${{ steps.keys.outputs.modules }}
+          key: build-${{ steps.keys.outputs.go }}-${{ hashFiles('go.sum') }}-${{ steps.keys.outputs.week }}
+          restore-keys: build-${{ steps.keys.outputs.go }}-
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/poplin-ci # see .ci/cache
+          key: hosts-${{ hashFiles('.ci/cache', '.ci/hosts', '.ci/images', 'overlay/record/release.go') }}-${{ steps.keys.outputs.week }}
       - run: .ci/run
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: times
+          path: dist/times
 
   macos:
     runs-on: macos-15

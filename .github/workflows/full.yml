@@ -1,4 +1,5 @@
 # `.ci/run full`, each night and before a release. Each step has its own job, because a job may take six hours at most.
+# The jobs have no cache, so they also show that a new machine passes.
 name: Full
 
 on:
