@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -101,6 +102,8 @@ func TestStreamMemory(t *testing.T) {
 	if !hosttest.FreshNetwork(t) {
 		return
 	}
+	debug.SetGCPercent(100) // the limit below assumes the default, and the process runs no other test
+
 	const setup = "ip link set lo up; for i in 1 2 99 $(seq 11 18); do ip addr add 2001:db8::$i/128 dev lo nodad; done"
 	if out, err := exec.Command("sh", "-ec", setup).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
