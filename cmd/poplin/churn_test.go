@@ -3,10 +3,10 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -56,10 +56,7 @@ func churnFor(duration time.Duration, logFile, dir string, addresses []string) e
 		return err
 	}
 	defer log.Close()
-	c := &churner{log: log, load: churntest.Load{Rate: churnConnections, Clients: churnClients, Addresses: addresses,
-		Ask: func(conn net.Conn) (string, error) {
-			return (&conversation{conn, bufio.NewReader(conn)}).askLast(5 * time.Second)
-		}}}
+	c := &churner{log: log, load: churntest.Load{Rate: churnConnections, Clients: churnClients, Addresses: addresses, Ask: askPod}}
 	if c.pods, err = churnPods(dir); err != nil {
 		return err
 	}
@@ -77,6 +74,18 @@ func churnFor(duration time.Duration, logFile, dir string, addresses []string) e
 	stop()
 	clients.Wait()
 	return errors.Join(err, c.report())
+}
+
+// askPod returns the name of the pod that answers. With HTTP/1.0 the server closes the connection, and askPod waits for that.
+func askPod(conn net.Conn) (string, error) {
+	if _, err := io.WriteString(conn, "GET / HTTP/1.0\r\n\r\n"); err != nil {
+		return "", err
+	}
+
+	response, err := io.ReadAll(conn)
+	_, body, _ := strings.Cut(string(response), "\r\n\r\n")
+	pod, _, _ := strings.Cut(body, " ")
+	return pod, err
 }
 
 // churnPod is the document of a pod that may be in the service.

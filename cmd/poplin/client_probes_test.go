@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -186,14 +187,23 @@ func pollProbes(list []*portProbe, timeout time.Duration) error {
 // The source ports are the 10,000 from PORT. Those of an earlier run may still have conntrack entries.
 func knock() {
 	const pause, ports = 5 * time.Millisecond, 10_000
-	file, firstPort, addresses := os.Args[1], number(os.Args[2]), os.Args[3:]
 	log.SetFlags(log.Lmicroseconds)
+
+	file, addresses := os.Args[1], os.Args[3:]
+	firstPort, err := strconv.Atoi(os.Args[2])
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	var attempts int
 	var answered atomic.Int64
 	var pending sync.WaitGroup
 
-	for ticks := time.Tick(pause); !exists(file + ".end"); <-ticks {
+	for ticks := time.Tick(pause); ; <-ticks {
+		if _, err := os.Stat(file + ".end"); err == nil {
+			break
+		}
+
 		port := firstPort + attempts%ports
 		from := []net.Addr{&net.TCPAddr{Port: port}, &net.UDPAddr{Port: port}}[attempts%2]
 		to := addresses[attempts/2%len(addresses)]

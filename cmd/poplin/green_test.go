@@ -31,7 +31,7 @@ import (
 //	quiet        since the row began, none of the three has said anything, and the visitor gets through
 func TestGreen(t *testing.T) {
 	t.Parallel()
-	needNamespaces(t)
+	prepareLabs(t)
 	table, err := txtar.ParseFile("testdata/green.txtar")
 	must(t, err)
 

@@ -3,12 +3,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -23,9 +25,10 @@ func harm() {
 		fmt.Fprintln(os.Stderr, usage)
 		os.Exit(2)
 	}
+	seed, seedErr := strconv.ParseUint(os.Args[1], 10, 64)
 	duration, err := time.ParseDuration(os.Args[2])
-	if err == nil {
-		err = harmFor(uint64(number(os.Args[1])), duration)
+	if err = errors.Join(seedErr, err); err == nil {
+		err = harmFor(seed, duration)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "harm:", err)

@@ -100,8 +100,8 @@ func checkFile(t *testing.T, p listedPackage, name string, limit int) {
 				t.Errorf("%s: %s has %d lines, more than %d", where(n), n.Name.Name, length, maxFunction)
 			}
 		case *ast.CallExpr:
-			// Tests may print, because some of them are programs for scripts.
-			if what := strayPrint(n); what != "" && !strings.HasSuffix(name, "_test.go") {
+			// The programs for scripts may print. Some of them are in test files.
+			if what := strayPrint(n); what != "" && !strings.HasSuffix(name, "_test.go") && p.name() != labClients {
 				t.Errorf("%s: %s writes to standard output or error: use an io.Writer or the log", where(n), what)
 			}
 			if limit > 0 && printsToTerminal(p.name()) && printsValues(n) {

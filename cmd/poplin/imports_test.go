@@ -199,6 +199,10 @@ func checkImport(pkg, imported string) error {
 }
 
 func checkLibrary(pkg, imported string) error {
+	if pkg == labClients { // like a test, it checks poplin with code of its own
+		return nil
+	}
+
 	isFrom := func(library string) bool {
 		return imported != "net/netip" && isIn(imported, []string{library + "/..."})
 	}

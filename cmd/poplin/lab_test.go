@@ -61,7 +61,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
 // and the commands of lab_traffic_test.go, lab_connection_test.go, lab_policy_test.go, lab_page_test.go,
-// lab_ingress_test.go, lab_notify_test.go, reached_test.go and reviewed_test.go.
+// lab_ingress_test.go, lab_programs_test.go, lab_notify_test.go, reached_test.go and reviewed_test.go.
 // The variables DOCS, EXAMPLES, TREES and RELEASES are the paths of docs, examples, testdata/trees
 // and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
@@ -72,7 +72,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 // In code and eventually, lab is poplin lab too. TestLab/NAME runs one script.
 func TestLab(t *testing.T) {
 	t.Parallel()
-	needNamespaces(t)
+	prepareLabs(t)
 	testscript.Run(t, labParams("testdata/lab"))
 }
 
@@ -155,9 +155,9 @@ func speedCommand(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// needNamespaces skips the test if labs cannot run here. With
-// POPLIN_TEST_REQUIRE=1 the test fails.
-func needNamespaces(t *testing.T) {
+// prepareLabs installs the programs that scripts run. It skips the test if labs cannot run here, or with
+// POPLIN_TEST_REQUIRE=1 fails it.
+func prepareLabs(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("-short: needs network namespaces")
@@ -170,10 +170,11 @@ func needNamespaces(t *testing.T) {
 
 	out, err := up.CombinedOutput()
 	downErr := down.Run()
-	if err == nil && downErr == nil {
-		return
+	if err != nil || downErr != nil {
+		hosttest.Skip(t, fmt.Errorf("no lab here: %w\n%s", errors.Join(err, downErr), out))
 	}
-	hosttest.Skip(t, fmt.Errorf("no lab here: %w\n%s", errors.Join(err, downErr), out))
+
+	must(t, installClients())
 }
 
 // shortTempDir returns a directory for sockets, whose paths must be short.

@@ -21,7 +21,7 @@ import (
 
 // TestMain lets the test binary run as poplin, for scripts and for tests that
 // start it again. The other programs are clients and servers that scripts run
-// in the hosts of a lab.
+// in the hosts of a lab. They share code with the tests or with poplin; cmd/internal/labclients has the rest.
 func TestMain(m *testing.M) {
 	// The scripts of the lab mostly wait, above all for the quiet period, so more
 	// of them can run in parallel. A flag on the command line overrides this.
@@ -33,11 +33,8 @@ func TestMain(m *testing.M) {
 	}
 
 	hosttest.Main(m, map[string]func(){
-		"poplin": mainWithClock, "answer": answer, "talk": talk, "forge": forge, "notified": notified, "harm": harm, "names": names,
-		"churn": churn, "changes": changes, "flood": flood, "firewall": firewall, "curl": curl, "dig": dig, "jq": jq, "ncat": ncat, "sniff": sniff, "tables": tables,
-		"advertise": advertise, "arp-probe": arpProbe, "mesh": mesh, "probes": probes, "knock": knock, "receiver": receiver,
-		"delay": delay, "dialer": dialer,
-		"moody-site": moodySite, "steady-visitor": steadyVisitor,
+		"poplin": mainWithClock, "harm": harm, "churn": churn, "changes": changes, "mesh": mesh, "probes": probes, "knock": knock,
+		"receiver": receiver, "dialer": dialer, "moody-site": moodySite, "steady-visitor": steadyVisitor,
 	})
 }
 

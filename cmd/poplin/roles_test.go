@@ -20,7 +20,10 @@ type role struct {
 	isPure, isPortable bool
 }
 
-const internal = "cmd/poplin/internal/"
+const (
+	internal   = "cmd/poplin/internal/"
+	labClients = "cmd/internal/labclients"
+)
 
 // below returns folders with a prefix.
 func below(prefix string, folders ...string) []string {
@@ -40,7 +43,8 @@ var roles = []role{
 		folders:    []string{"schema/text", "schema/lists", "schema/wake", "schema/timescale", "reconciler/dockerapi", "cmd/internal/panics"},
 		isPortable: true, why: "small helpers, each in the lowest layer that needs it"},
 	{name: "test helpers",
-		folders: []string{"*/*test", "*/*/*test", internal + "*/*test", "cmd/internal/manual", "systemd", internal + "compat"},
+		folders: []string{"*/*test", "*/*/*test", internal + "*/*test", "cmd/internal/manual", "systemd", internal + "compat",
+			labClients},
 		imports: slices.Concat(lower, []string{"gossip", "decisions"}), why: "only tests import them"},
 
 	{name: "computation", imports: []string{"values"}, isPure: true, isPortable: true,

@@ -84,24 +84,11 @@ func dial(address string, timeout time.Duration) (*conversation, error) {
 }
 
 // ask sends a request and returns the name of the pod that answers.
-func (c *conversation) ask(timeout time.Duration) (string, error) { return c.request(timeout, "") }
-
-// askLast is like ask, but the server closes the connection, and askLast waits
-// for that.
-func (c *conversation) askLast(timeout time.Duration) (string, error) {
-	pod, err := c.request(timeout, "Connection: close\r\n")
-	if err == nil {
-		_, err = c.reader.WriteTo(io.Discard)
-	}
-	return pod, err
-}
-
-// request sends a request with an additional header.
-func (c *conversation) request(timeout time.Duration, header string) (string, error) {
+func (c *conversation) ask(timeout time.Duration) (string, error) {
 	if err := c.conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return "", err
 	}
-	if _, err := fmt.Fprintf(c.conn, "GET / HTTP/1.1\r\nHost: pod\r\n%s\r\n", header); err != nil {
+	if _, err := io.WriteString(c.conn, "GET / HTTP/1.1\r\nHost: pod\r\n\r\n"); err != nil {
 		return "", err
 	}
 	response, err := http.ReadResponse(c.reader, nil)
