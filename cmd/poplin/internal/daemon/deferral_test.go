@@ -59,6 +59,8 @@ func (s *simulation) checkProbation(n *simulatedNode, r *revision.Revision) {
 
 // TestProbation checks that no change does anything irreversible before it is confirmed, that a rollback
 // restores everything, and that the confirmation ends like a change without probation.
+//
+//gate:norace It simulates the nodes one after the other.
 func TestProbation(t *testing.T) {
 	changes, _ := readChanges(t)
 	for _, c := range changes {

@@ -83,6 +83,8 @@ func startSimulation(t *testing.T, documents string) *simulation {
 }
 
 // TestWayBack checks that undoing a change restores the desired state and the claims of all nodes.
+//
+//gate:norace It simulates the nodes one after the other.
 func TestWayBack(t *testing.T) {
 	changes, _ := readChanges(t)
 	for _, c := range changes {
