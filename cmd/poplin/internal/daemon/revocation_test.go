@@ -271,8 +271,6 @@ func (r removal) restartAfterwards(n *revokingNode) {
 }
 
 // TestRevocationHolds removes a member under each fault, with all else drawn at random. POPLIN_TEST_SEED draws other cases.
-//
-//gate:norace The two tests below run the same removal with the race detector.
 func TestRevocationHolds(t *testing.T) {
 	t.Parallel()
 	seed, _ := strconv.ParseUint(os.Getenv("POPLIN_TEST_SEED"), 10, 64)
