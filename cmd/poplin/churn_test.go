@@ -83,9 +83,16 @@ func askPod(conn net.Conn) (string, error) {
 	}
 
 	response, err := io.ReadAll(conn)
+	if err != nil {
+		return "", err
+	}
+
 	_, body, _ := strings.Cut(string(response), "\r\n\r\n")
-	pod, _, _ := strings.Cut(body, " ")
-	return pod, err
+	pod, _, ok := strings.Cut(body, " ")
+	if !ok {
+		return "", fmt.Errorf("the response names no pod: %q", response)
+	}
+	return pod, nil
 }
 
 // churnPod is the document of a pod that may be in the service.

@@ -276,6 +276,7 @@ func packagesPage() string {
 
 	b.WriteString("\n## Libraries\n\n")
 	b.WriteString("A rule also covers the packages below its path. Libraries without a rule are allowed everywhere.\n")
+	fmt.Fprintf(&b, "Tests and `%s` may import any library.\n", labClients)
 	fmt.Fprintf(&b, "Pure packages import none of %s, apart from `net/netip`, and `net` for MAC addresses.\n", folders(impure))
 	b.WriteString("\n| import | only in | why |\n|---|---|---|\n")
 	for _, r := range libraryRules {

@@ -42,6 +42,11 @@ func buildProgram(pkg string) (string, error) {
 		return dir, nil
 	}
 
+	// go test caches a result until a file changes that the test itself has read. It does not see what go build reads.
+	if _, err := os.ReadDir(pkg); err != nil {
+		return "", err
+	}
+
 	dir := filepath.Join(programsDir(), filepath.Base(pkg)+".built")
 	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w -X main.skipFile="+skipFile, "-o", dir+"/", pkg)
 	if out, err := build.CombinedOutput(); err != nil {

@@ -21,7 +21,7 @@ import (
 
 // TestMain lets the test binary run as poplin, for scripts and for tests that
 // start it again. The other programs are clients and servers that scripts run
-// in the hosts of a lab. They share code with the tests or with poplin; cmd/internal/labclients has the rest.
+// in the hosts of a lab. They need poplin's packages, or belong to one test. cmd/internal/labclients has the rest.
 func TestMain(m *testing.M) {
 	// The scripts of the lab mostly wait, above all for the quiet period, so more
 	// of them can run in parallel. A flag on the command line overrides this.

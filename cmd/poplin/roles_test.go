@@ -45,7 +45,7 @@ var roles = []role{
 	{name: "test helpers",
 		folders: []string{"*/*test", "*/*/*test", internal + "*/*test", "cmd/internal/manual", "systemd", internal + "compat",
 			labClients},
-		imports: slices.Concat(lower, []string{"gossip", "decisions"}), why: "only tests import them"},
+		imports: slices.Concat(lower, []string{"gossip", "decisions"}), why: "only tests use them"},
 
 	{name: "computation", imports: []string{"values"}, isPure: true, isPortable: true,
 		folders: append(below("schema/", "parser/...", "internal/..."),

@@ -1,12 +1,12 @@
 //go:build linux
 
-// Command labclients is the clients and servers that lab scripts run in the hosts of a lab, such as curl and jq, so that the tests need no
-// installed programs. The name by which it is called selects the program.
+// Command labclients provides the clients and servers that lab scripts run in the hosts of a lab, such as curl and jq, so that the tests
+// need no installed programs. The name by which it is called selects the program.
 //
 //	labclients DIRECTORY    creates a link for each program
 //
 // The scripts start these programs thousands of times. A start takes a fifth as long as that of the test binary, because this command
-// links neither the daemon nor the parser. Programs that need those are in TestMain of cmd/poplin.
+// links neither the daemon nor the parser. TestMain of cmd/poplin has the programs that need those, or that belong to one test.
 package main
 
 import (
