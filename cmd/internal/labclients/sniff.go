@@ -26,10 +26,9 @@ func sniff() {
 		fmt.Fprintln(os.Stderr, "usage: sniff FILE")
 		os.Exit(2)
 	}
-	if err := writePackets(os.Args[1]); err != nil {
-		fmt.Fprintln(os.Stderr, "sniff:", err)
-		os.Exit(1)
-	}
+
+	fmt.Fprintln(os.Stderr, "sniff:", writePackets(os.Args[1])) // it returns only after an error
+	os.Exit(1)
 }
 
 func writePackets(path string) error {
