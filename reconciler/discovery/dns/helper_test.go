@@ -168,7 +168,12 @@ func newUpstreamAt(t testing.TB, at netip.AddrPort, answer func(network string, 
 		if err := <-started; err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = server.Shutdown() })
+
+		// Shutdown may return while the server is still closing its socket, so wait for ListenAndServe before the port is used again.
+		t.Cleanup(func() {
+			_ = server.Shutdown()
+			<-started
+		})
 	}
 	return u
 }
