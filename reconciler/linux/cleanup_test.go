@@ -25,10 +25,17 @@ func hostDump(t *testing.T) string {
 	}
 	mounts, err := os.ReadFile("/proc/thread-self/mountinfo")
 	must(t, err)
+
+	// The host's own mounts begin with the last one at /run. It has inherited those before from the machine, which may remove them.
+	var own string
 	for line := range strings.Lines(string(mounts)) {
-		out += "mount " + strings.Fields(line)[4] + "\n"
+		path := strings.Fields(line)[4]
+		if path == "/run" {
+			own = ""
+		}
+		own += "mount " + path + "\n"
 	}
-	return out
+	return out + own
 }
 
 func TestCleanupRestores(t *testing.T) {
