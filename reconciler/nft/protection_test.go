@@ -41,8 +41,9 @@ func expectOwned(t *testing.T, n *netns, want bool) {
 	}
 }
 
+// TestFlushKeepsPolicies does not run in parallel. A child of another test would hold a copy of a closed socket until its exec, and that
+// socket would own the tables for so long.
 func TestFlushKeepsPolicies(t *testing.T) {
-	t.Parallel()
 	n := newNetns(t)
 	x, want := protectingTarget(t, n), enforcing()
 	applyState(t, x, want)
@@ -121,8 +122,9 @@ func TestFirstPolicyProtectsTables(t *testing.T) {
 }
 
 // TestFlushBeforeAdoption deletes the tables after the target has last read them.
+//
+// Like TestFlushKeepsPolicies, it does not run in parallel.
 func TestFlushBeforeAdoption(t *testing.T) {
-	t.Parallel()
 	n := newNetns(t)
 	x, want := protectingTarget(t, n), enforcing()
 	applyState(t, x, want)
